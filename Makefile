@@ -68,7 +68,7 @@ simulate: .venv/ready
 
 # Finds a seed that fails without each remedy, and writes the table of DESIGN.md. Takes some minutes.
 remedies: .venv/ready
-	$(BIN)/raftbook simulate --remedies --write raftbook/simulation/DESIGN.md
+	$(BIN)/raftbook simulate --remedies --write raftbook/trials/simulation/DESIGN.md
 
 # CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens.
 chaos: .venv/ready

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, SyncClient, connect
-    from raftbook.memory.exchange import in_memory
+    from raftbook.sandbox.memory.exchange import in_memory
 
 __version__ = "0.3.0"
 
@@ -19,7 +19,7 @@ __all__ = ["RaftbookClient", "SyncClient", "__version__", "connect", "in_memory"
 
 def __getattr__(name: str) -> object:
     if name == "in_memory":
-        from raftbook.memory.exchange import in_memory  # noqa: PLC0415 (see above)
+        from raftbook.sandbox.memory.exchange import in_memory  # noqa: PLC0415 (see above)
 
         return in_memory
     if name == "sandbox":

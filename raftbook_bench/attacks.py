@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftbook.cluster.node.garbage_collector import tune_garbage_collector
 from raftbook.engine import (
     AccountStatus,
     AddAsset,
@@ -42,7 +43,6 @@ from raftbook.engine import (
     TradingStatus,
     Uncross,
 )
-from raftbook.node.garbage_collector import tune_garbage_collector
 from raftbook_bench.engine import Entries, Meter, entry_bytes
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, cancel, limit, market
 

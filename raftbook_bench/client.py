@@ -11,7 +11,7 @@ from typing import Final
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import as_document
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING
-from raftbook.simulation.workload import OrderFlow
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook_bench.kit.load import PREFIX
 from raftbook_bench.kit.measurement import SEED, Bench, Measurement
 from raftbook_bench.kit.processes import leader_of, three_nodes

@@ -15,8 +15,8 @@ import httpx
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError
-from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.local_cluster import LocalCluster, free_ports
+from raftbook.trials.processes.local_cluster import LocalCluster, free_ports
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
 from raftbook_bench.kit.load import Load, Result, run_load
 from raftbook_bench.kit.measurement import (

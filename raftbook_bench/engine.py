@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
+from raftbook.cluster.node.garbage_collector import tune_garbage_collector
 from raftbook.engine import (
     AddInstrument,
     CancelOrder,
@@ -29,11 +30,10 @@ from raftbook.engine import (
     Side,
     TimeInForce,
 )
-from raftbook.node.garbage_collector import tune_garbage_collector
-from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
-from raftbook.trial.local_cluster import PROJECT_FOLDER
-from raftbook.trial.recorded_flow import read_commands
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.recorded_flow import read_commands
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_entry
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook_bench.kit.measurement import (

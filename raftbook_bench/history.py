@@ -9,9 +9,9 @@ from contextlib import closing
 from random import Random
 from typing import Final
 
-from raftbook.history.items import ACCEPTED
-from raftbook.history.questions import Find, FindCandles, FindDays, FindEnds, Question, answer
-from raftbook.history.store import Store
+from raftbook.records.history.items import ACCEPTED
+from raftbook.records.history.questions import Find, FindCandles, FindDays, FindEnds, Question, answer
+from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, OrderStatus, TransferType

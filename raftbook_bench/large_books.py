@@ -12,10 +12,10 @@ from random import Random
 from statistics import median
 from typing import Final
 
+from raftbook.cluster.node.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_garbage_collector
 from raftbook.engine import Command, EventKind, NewOrder, OrderStatus, Side
-from raftbook.node.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_garbage_collector
-from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook_bench.engine import INSTRUMENT, Engine, Entries, Meter, entry_bytes
 from raftbook_bench.kit.measurement import (
     BATCH,

@@ -11,7 +11,7 @@ from itertools import count
 from typing import Any, Final
 
 from raftbook.client.arguments import as_document
-from raftbook.trial.local_cluster import LocalCluster
+from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,

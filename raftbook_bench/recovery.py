@@ -14,14 +14,14 @@ from itertools import count, islice, pairwise
 from typing import Any, Final, NamedTuple
 
 from raftbook.client import RaftbookClient
+from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+from raftbook.cluster.offline import StoredNode
 from raftbook.engine import Command
-from raftbook.node.garbage_collector import tune_garbage_collector
-from raftbook.offline import StoredNode
-from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.doors import HttpDoor
-from raftbook.trial.ledger import Ledger
-from raftbook.trial.local_cluster import LocalCluster
-from raftbook.trial.log_check import check_logs, read_log
+from raftbook.trials.processes.doors import HttpDoor
+from raftbook.trials.processes.ledger import Ledger
+from raftbook.trials.processes.local_cluster import LocalCluster
+from raftbook.trials.processes.log_check import check_logs, read_log
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook_bench.kit.measurement import (
     SEED,
     SYMBOL,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftbook.trial.local_cluster import run_until_ended
+from raftbook.trials.processes.local_cluster import run_until_ended
 from raftbook_bench import fix, neighbours
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import STEP_COUNT, measure_binance

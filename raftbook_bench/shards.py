@@ -13,10 +13,10 @@ from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftbook.child_processes import module_command
+from raftbook.basics.child_processes import module_command
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook.trial.local_cluster import free_ports
+from raftbook.trials.processes.local_cluster import free_ports
 from raftbook_bench.kit.load import Load, Result, run_load
 from raftbook_bench.kit.measurement import Bench, Measurement, percentiles
 from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, three_nodes

@@ -32,7 +32,7 @@ class StockNode(SyncObj):  # type: ignore[misc]
 
 async def run_node(own: str, plan: dict[str, Any]) -> dict[str, Any]:
     """Returns what `Result` in kit/load.py holds, if this node leads. The others go on until they are ended."""
-    assert "raftbook.replication.syncobj" not in sys.modules, "it changes PySyncObj"
+    assert "raftbook.cluster.replication.syncobj" not in sys.modules, "it changes PySyncObj"
     logging.disable()
     never = 1 << 40
     others = [address for address in plan["addresses"] if address != own]

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.engine import is_compiled
-from raftbook.replication.syncobj import use_clock
-from raftbook.trial import local_cluster
+from raftbook.trials.processes import local_cluster
 from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
@@ -27,7 +27,7 @@ PROJECT_ROOT = Path(__file__).resolve().parent.parent
 IN_VIRTUAL_TIME = (
     *(f"tests/{folder}/" for folder in ("binance", "client", "desk", "doors", "instance", "server", "sharding")),
     *(f"tests/cli/test_{name}.py" for name in ("dry_run", "live_ladder", "watch")),
-    *(f"tests/node/test_{name}.py" for name in ("feed_keeper", "publisher", "service")),
+    *(f"tests/cluster/node/test_{name}.py" for name in ("feed_keeper", "publisher", "service")),
 )
 
 # A busy machine makes single examples slow without making them wrong. Only a long run draws new examples each time.

@@ -19,8 +19,12 @@ PACKAGES = ("raftbook", "raftbook_bench", "cli")
 def units_in_order() -> list[str]:
     """The files and folders in the tree of ARCHITECTURE.md, as module names."""
     tree = (ROOT / "raftbook/ARCHITECTURE.md").read_text().partition("\n## Folders\n")[2]
-    found = re.findall(r"^    (  )?(\w+)(?:/|\.py) +\w", tree, re.MULTILINE)
-    return [f"raftbook.{name}" if is_inside else name for is_inside, name in found if is_inside or name in PACKAGES]
+    units, path = [], []
+    for indent, name, words in re.findall(r"^    ( *)(\w+)(?:/|\.py)( +\S.*)?$", tree, re.MULTILINE):
+        path[len(indent) // 2 :] = [name]
+        if words and path[0] in PACKAGES:
+            units.append(".".join(path))
+    return units
 
 
 UNITS = units_in_order()
@@ -31,30 +35,36 @@ PURE = {
     "raftbook.errors": (),
     "raftbook.vocabulary": ("cbor2", "librt", "msgspec", "mypy_extensions"),
     ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
-    "raftbook.intake": (),
+    "raftbook.cluster.intake": (),
     "raftbook.market_data": ("mypy_extensions", "sortedcontainers"),
-    "raftbook.json_format": ("librt", "msgspec", "mypy_extensions"),
-    "raftbook.binary_format": ("librt", "mypy_extensions"),
-    "raftbook.fix_format": ("librt", "mypy_extensions"),
-    "raftbook.order_files": ("msgspec", "python_calamine", "xlrd"),
+    "raftbook.formats.json": ("librt", "msgspec", "mypy_extensions"),
+    "raftbook.formats.binary": ("librt", "mypy_extensions"),
+    "raftbook.formats.fix": ("librt", "mypy_extensions"),
+    "raftbook.formats.order_files": ("msgspec", "python_calamine", "xlrd"),
     "raftbook.state_machine": ("librt",),
-    "raftbook.feed": ("msgspec",),
-    "raftbook.doors.fix.protocol": ("librt", "msgspec", "mypy_extensions"),
+    "raftbook.records.feed": ("msgspec",),
+    "raftbook.serving.doors.fix.protocol": ("librt", "msgspec", "mypy_extensions"),
     "raftbook.security.signing": ("cryptography",),
     "raftbook.notary": ("cryptography",),
-    "raftbook.sharding.shard_map": ("msgspec",),
+    "raftbook.serving.sharding.shard_map": ("msgspec",),
 }
 """The code without I/O, and the libraries that it may import. All other code is free, but for what is banned below."""
 
 KEPT_APART = (
     # A program that only trades must not load a node.
-    ("raftbook.client", ("raftbook.replication", "raftbook.member", "raftbook.node", "raftbook.config")),
-    ("raftbook.simulation", ("raftbook.node", "raftbook.server", "raftbook.desk")),
-    ("raftbook.doors.v1", ("raftbook.doors.binance", "raftbook.doors.fix")),
-    ("raftbook.doors.binance", ("raftbook.doors.v1", "raftbook.doors.fix")),
-    ("raftbook.doors.fix", ("raftbook.doors.v1", "raftbook.doors.binance")),
+    (
+        "raftbook.client",
+        ("raftbook.cluster.replication", "raftbook.cluster.member", "raftbook.cluster.node", "raftbook.cluster.config"),
+    ),
+    ("raftbook.trials.simulation", ("raftbook.cluster.node", "raftbook.serving.server", "raftbook.serving.desk")),
+    ("raftbook.serving.doors.v1", ("raftbook.serving.doors.binance", "raftbook.serving.doors.fix")),
+    ("raftbook.serving.doors.binance", ("raftbook.serving.doors.v1", "raftbook.serving.doors.fix")),
+    ("raftbook.serving.doors.fix", ("raftbook.serving.doors.v1", "raftbook.serving.doors.binance")),
     # The simulator drives it too.
-    ("raftbook.doors.fix.protocol", ("raftbook.node", "raftbook.server", "raftbook.desk")),
+    (
+        "raftbook.serving.doors.fix.protocol",
+        ("raftbook.cluster.node", "raftbook.serving.server", "raftbook.serving.desk"),
+    ),
     (STOCK_NODE, PACKAGES),
 )
 """Imports that the order of the folders would allow."""
@@ -96,7 +106,7 @@ UNPICKLERS = {"pickle", "_pickle", "cPickle", "marshal", "shelve", "dill", "clou
 
 
 PYSYNCOBJ_IMPORTERS = (
-    "raftbook.replication.syncobj",
+    "raftbook.cluster.replication.syncobj",
     # Stock PySyncObj as the benchmark's yardstick: a script of its own process, which imports nothing of raftbook,
     # since syncobj changes PySyncObj for all of a process.
     "raftbook_bench.stock_node",
@@ -153,7 +163,8 @@ def within(name: str, prefixes) -> bool:
 
 
 def place_of(name: str) -> int:
-    places = [place for place, unit in enumerate(UNITS) if within(name, [unit])]
+    """A folder that only groups others has the place of the first of them."""
+    places = [place for place, unit in enumerate(UNITS) if within(name, [unit]) or within(unit, [name])]
     assert places, f"{name} is missing in the tree of ARCHITECTURE.md"
     return places[0]
 
@@ -181,7 +192,7 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
     return wrong
 
 
-ENTRY_POINTS = {"raftbook": {"raftbook.client", "raftbook.memory.exchange"}, "raftbook.__main__": {"cli.main"}}
+ENTRY_POINTS = {"raftbook": {"raftbook.client", "raftbook.sandbox.memory.exchange"}, "raftbook.__main__": {"cli.main"}}
 """These two import upwards, and only when they are asked to."""
 
 
@@ -229,10 +240,10 @@ def test_a_folder_has_at_most_fifteen_files_side_by_side():
 
 def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
     reaching = {
-        name.removeprefix("raftbook.doors.")
+        name.removeprefix("raftbook.serving.doors.")
         for name, imported in own_imports()
-        if within(name, ["raftbook.doors"])
-        and within(imported, ["raftbook.node", "raftbook.member", "raftbook.desk.service"])
+        if within(name, ["raftbook.serving.doors"])
+        and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.desk.service"])
     }
     assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.signed.notes"}
 
@@ -262,20 +273,20 @@ MATCHING = "raftbook.engine.trading.matching"
         (MATCHING, "import time", ["time"]),
         (MATCHING, "from random import Random", ["random"]),
         (MATCHING, "def f():\n    import os.path", ["os.path"]),
-        (MATCHING, "if TYPE_CHECKING:\n    from raftbook.intake import Intake", ["raftbook.intake"]),
+        (MATCHING, "if TYPE_CHECKING:\n    from raftbook.cluster.intake import Intake", ["raftbook.cluster.intake"]),
         (MATCHING, "from raftbook import state_machine, __version__", ["raftbook.state_machine"]),
         (MATCHING, "import cbor2", ["cbor2"]),
         ("raftbook.vocabulary", "from raftbook.state_machine import StateMachine", ["raftbook.state_machine"]),
-        ("raftbook.replication.network.transport", "import pysyncobj.node", ["pysyncobj.node"]),
-        ("raftbook.replication.syncobj", "import pysyncobj.node", []),
-        ("raftbook.replication.syncobj", "import pickle", ["pickle"]),
+        ("raftbook.cluster.replication.network.transport", "import pysyncobj.node", ["pysyncobj.node"]),
+        ("raftbook.cluster.replication.syncobj", "import pysyncobj.node", []),
+        ("raftbook.cluster.replication.syncobj", "import pickle", ["pickle"]),
         (STOCK_NODE, "from pysyncobj import SyncObj", []),
         (STOCK_NODE, "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
         ("raftbook_bench.stock", "from pysyncobj import SyncObj", ["pysyncobj"]),
         ("raftbook_bench.kit.load", "from cli.main import app", ["cli.main"]),
-        ("raftbook.desk.entry", "from raftbook.node.service import NodeService", []),
-        ("raftbook.node.service", "from raftbook.desk import entry", ["raftbook.desk.entry"]),
-        ("raftbook.simulation.workload", "import raftbook.node", ["raftbook.node"]),
+        ("raftbook.serving.desk.entry", "from raftbook.cluster.node.service import NodeService", []),
+        ("raftbook.cluster.node.service", "from raftbook.serving.desk import entry", ["raftbook.serving.desk.entry"]),
+        ("raftbook.trials.simulation.workload", "import raftbook.cluster.node", ["raftbook.cluster.node"]),
         ("raftbook.client", "from cli.main import app", ["cli.main"]),
         ("cli.main", "from marshal import loads", ["marshal"]),
     ],
@@ -318,7 +329,9 @@ def inexact(tree: ast.Module) -> list[str]:
 
 
 PURE_MODULES = [module for module in MODULES if within(module.name, PURE)]
-ENGINE_MODULES = [one for one in MODULES if within(one.name, [ENGINE, "raftbook.intake", "raftbook.market_data"])]
+ENGINE_MODULES = [
+    one for one in MODULES if within(one.name, [ENGINE, "raftbook.cluster.intake", "raftbook.market_data"])
+]
 
 
 @pytest.mark.parametrize("module", PURE_MODULES, ids=[module.name for module in PURE_MODULES])

@@ -11,7 +11,7 @@ import pytest
 
 import raftbook
 
-PACKAGES = ("vocabulary", "engine", "market_data", "feed", "intake", "json_format")
+PACKAGES = ("vocabulary", "engine", "market_data", "records.feed", "cluster.intake", "formats.json")
 ONE_OF_A_KIND = {
     "Feed",  # One in a node,
     "Intake",  # and so is this;

@@ -18,9 +18,9 @@ from typing import Any, Final, Literal, get_args, get_origin
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import fields
 
-from raftbook.doors.v1.http import answers as http_answers
-from raftbook.group.ranking import Ranking, Standing
-from raftbook.json_format import answers
+from raftbook.formats.json import answers
+from raftbook.serving.doors.v1.http import answers as http_answers
+from raftbook.serving.group.ranking import Ranking, Standing
 from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
 
 PROJECT_FOLDER: Final = Path(__file__).resolve().parent.parent

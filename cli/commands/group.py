@@ -22,8 +22,8 @@ from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemErr
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
     from raftbook.client.documents import ApiKey
-    from raftbook.group.keys import PersonalKey
-    from raftbook.group.roster import Roster, RosterDeposit
+    from raftbook.serving.group.keys import PersonalKey
+    from raftbook.serving.group.roster import Roster, RosterDeposit
 
 app = typer.Typer()
 
@@ -112,8 +112,8 @@ def import_(
     """
     import msgspec
 
-    from raftbook.config.cluster import is_loopback
-    from raftbook.group.cards import link_of, sheet_of
+    from raftbook.cluster.config.cluster import is_loopback
+    from raftbook.serving.group.cards import link_of, sheet_of
 
     try:
         data = Path(file).read_bytes()
@@ -209,7 +209,7 @@ def _private_file(path: Path) -> Iterator[Path]:
     """A new file beside `path` that only its owner can read. It is removed unless it has been renamed."""
     import os
 
-    from raftbook.group.cards import FIRST_LINES
+    from raftbook.serving.group.cards import FIRST_LINES
 
     try:
         if path.exists() and not (path.is_file() and path.read_bytes().startswith(FIRST_LINES.encode())):
@@ -227,8 +227,8 @@ def _private_file(path: Path) -> Iterator[Path]:
 async def _read(
     client: RaftbookClient, data: bytes, for_all: list[str], sheet: str | None, listed: Sequence[ApiKey]
 ) -> Roster:
-    from raftbook.group.owners import KnownKey, Owners
-    from raftbook.group.roster import check_owners, mark_done, read_roster
+    from raftbook.serving.group.owners import KnownKey, Owners
+    from raftbook.serving.group.roster import check_owners, mark_done, read_roster
 
     assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
     roster = read_roster(data, assets, for_all, sheet)
@@ -250,8 +250,8 @@ async def _read(
 
 def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict[str, PersonalKey]:
     """Empty without an admin key."""
-    from raftbook.group.keys import keys_of
     from raftbook.security.signing import parse_key
+    from raftbook.serving.group.keys import keys_of
 
     if api_key is None:
         return {}
@@ -277,7 +277,7 @@ async def _check_room(client: RaftbookClient, roster: Roster) -> None:
 
 async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> int:
     """Marks a deposit as done if it is a duplicate, and returns how many were."""
-    from raftbook.group.keys import creation_of
+    from raftbook.serving.group.keys import creation_of
 
     work: list[tuple[int, dict[str, object], RosterDeposit | None]] = []
     for person in roster.people:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rich.console import Group
     from rich.table import Table
 
-    from raftbook.offline import DecodedEntry, LogEntry, StoredNode
+    from raftbook.cluster.offline import DecodedEntry, LogEntry, StoredNode
 
 Found = TypeVar("Found")
 
@@ -51,7 +51,7 @@ def dump(
 
     If the log is damaged, it prints the entries before the damage and its place, and the exit code is 1.
     """
-    from raftbook.offline import entry_to_json
+    from raftbook.cluster.offline import entry_to_json
 
     if first is not None and last is not None and first > last:
         raise WrongUsageError(f"--from {first} is greater than --to {last}; swap them")
@@ -81,7 +81,7 @@ def replay(
     `digest` is what `raftbook verify` compares between nodes at the same index.
     """
     from cli.files.matcher import book_of
-    from raftbook.offline import events_to_json, node_to_json, state_to_json
+    from raftbook.cluster.offline import events_to_json, node_to_json, state_to_json
 
     if first is not None and not events:
         raise WrongUsageError("--from works only with --events; add --events, or leave out --from")
@@ -141,7 +141,7 @@ def audit(
     It adds up what the events say, and compares this with the balances and the collateral after each entry. If they
     differ, or if an account had less than nothing free, the exit code is 1.
     """
-    from raftbook.offline import Audit, audit_to_json, movement_to_json
+    from raftbook.cluster.offline import Audit, audit_to_json, movement_to_json
 
     if account is not None and not movements:
         raise WrongUsageError("--account works only with --movements; add --movements, or leave out --account")
@@ -176,7 +176,7 @@ def _state_view(state: Json) -> Group:
 @app.command()
 def status(data_dir: DataDir, output: options.Output = None) -> None:
     """Shows the node, the log files and the snapshots of a data folder, and any damage in them."""
-    from raftbook.offline import node_to_json
+    from raftbook.cluster.offline import node_to_json
 
     with _opened(data_dir) as node:
         node.verify_snapshots()
@@ -187,8 +187,8 @@ def status(data_dir: DataDir, output: options.Output = None) -> None:
 @contextmanager
 def _opened(data_dir: Path) -> Iterator[StoredNode]:
     """Opens the folder of a node. If something in it is damaged, says so at the end and exits with 1."""
-    from raftbook.node.garbage_collector import tune_garbage_collector
-    from raftbook.offline import StoredNode
+    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+    from raftbook.cluster.offline import StoredNode
 
     with error_console().status(f"reading the log in {data_dir}") if sys.stderr.isatty() else nullcontext():
         node = StoredNode.open(data_dir)
@@ -224,7 +224,7 @@ def _print_all(
     found: Iterator[Found], output: OutputFormat | None, line: Callable[[Found], str], document: Callable[[Found], Json]
 ) -> None:
     """Prints while it reads, since a whole log may not fit into memory."""
-    from raftbook.json_format import dumps
+    from raftbook.formats.json import dumps
 
     if wants_table(output):
         for one in found:
@@ -261,7 +261,7 @@ def entry_line(entry: LogEntry) -> str:
 
 
 def _what(decoded: DecodedEntry) -> str:
-    from raftbook.offline.views import logged_to_json
+    from raftbook.cluster.offline.views import logged_to_json
 
     if not decoded.command_count:
         return ", ".join(decoded.voters)

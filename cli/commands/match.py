@@ -16,7 +16,7 @@ from cli.display.output import console, wants_table, write_lines
 from raftbook.vocabulary.commands import AddInstrument
 
 if TYPE_CHECKING:
-    from raftbook.json_format import Json
+    from raftbook.formats.json import Json
 
 app = typer.Typer()
 
@@ -51,9 +51,9 @@ def match(
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.files.matcher import Matcher
     from raftbook.errors import InvalidCommandError
-    from raftbook.json_format import dumps
-    from raftbook.order_files import OrderFileReader
-    from raftbook.order_files.streams import read_batches
+    from raftbook.formats.json import dumps
+    from raftbook.formats.order_files import OrderFileReader
+    from raftbook.formats.order_files.streams import read_batches
 
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)

@@ -48,7 +48,7 @@ def sandbox(
     It has Binance's API, and any API key works. It listens only on this machine, and runs until Ctrl-C. Then its data
     is deleted.
     """
-    from raftbook.trial.local_cluster import run_until_ended
+    from raftbook.trials.processes.local_cluster import run_until_ended
 
     wanted = () if symbols is None else tuple(symbols.split(","))
     asked = Options(port, seed, still, nodes, config, exchange_info, wanted, tuple(prices or ()), speed)

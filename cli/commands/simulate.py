@@ -18,9 +18,9 @@ from cli.display.tables import Column, FittingTable, Json
 if TYPE_CHECKING:
     from rich.console import Group
 
-    from raftbook.simulation.campaign import Summary
-    from raftbook.simulation.life import Life
-    from raftbook.simulation.remedies import Finding
+    from raftbook.trials.simulation.campaign import Summary
+    from raftbook.trials.simulation.life import Life
+    from raftbook.trials.simulation.remedies import Finding
 
 app = typer.Typer()
 
@@ -60,7 +60,7 @@ def simulate(
     One seed gives one life of a cluster, the same every time. The exit code is 1 if a promise was broken.
     """
     from raftbook.engine import is_compiled
-    from raftbook.simulation.life import DEFAULT_STEPS
+    from raftbook.trials.simulation.life import DEFAULT_STEPS
 
     if nodes is not None and nodes > MAX_NODES:
         raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
@@ -89,7 +89,7 @@ def simulate(
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
     """Runs the same command again. A remedy is switched off by replacing a function, which compiled code ignores."""
-    from raftbook.child_processes import module_command, with_import_path
+    from raftbook.basics.child_processes import module_command, with_import_path
 
     given = {name: value for name, value in context.params.items() if value is not None and value is not False}
     arguments = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
@@ -98,7 +98,7 @@ def _become_plain_python(context: typer.Context) -> NoReturn:
 
 
 def _switched_off(name: str | None) -> AbstractContextManager[None]:
-    from raftbook.simulation import remedies
+    from raftbook.trials.simulation import remedies
 
     if name is None:
         return nullcontext()
@@ -110,8 +110,8 @@ def _switched_off(name: str | None) -> AbstractContextManager[None]:
 
 
 def _life(accidents: bool) -> Life:
-    from raftbook.simulation.accidents import live_with_accidents
-    from raftbook.simulation.life import live
+    from raftbook.trials.simulation.accidents import live_with_accidents
+    from raftbook.trials.simulation.life import live
 
     return live_with_accidents if accidents else live
 
@@ -126,7 +126,7 @@ def _run(
     without: str | None,
     output: OutputFormat | None,
 ) -> int:
-    from raftbook.simulation.campaign import Violation, run_campaign
+    from raftbook.trials.simulation.campaign import Violation, run_campaign
 
     done = 0
     with progress_bar("lives", count) as advance:
@@ -225,7 +225,7 @@ REMEDIES_COLUMNS: Final = (
 
 
 def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> int:
-    from raftbook.simulation.remedies import MAX_SEEDS, REMEDIES, as_markdown, find_all
+    from raftbook.trials.simulation.remedies import MAX_SEEDS, REMEDIES, as_markdown, find_all
 
     before, after = ("", "") if write is None else _around_the_table(Path(write))
     found = 0

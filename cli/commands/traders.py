@@ -105,7 +105,7 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
 
 
 def _decimal(text: str | None, field: str) -> Decimal | None:
-    from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, number_text, parse_number
+    from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, number_text, parse_number
 
     if text is None:
         return None

@@ -43,13 +43,13 @@ def symbols(context: typer.Context) -> list[tuple[str, str]]:
 
 def configs(incomplete: str) -> list[str]:
     """The names of the shipped configurations, and the TOML files and folders that match."""
-    from raftbook.config.cluster_file import shipped_configs
+    from raftbook.cluster.config.cluster_file import shipped_configs
 
     return [*shipped_configs(), *_toml_files(incomplete)]
 
 
 def shard_maps(incomplete: str) -> list[str]:
-    from raftbook.config.cluster_file import shipped_shard_maps
+    from raftbook.cluster.config.cluster_file import shipped_shard_maps
 
     return [*shipped_shard_maps(), *_toml_files(incomplete)]
 
@@ -70,7 +70,7 @@ def _toml_files(incomplete: str) -> list[str]:
 
 def node_ids(context: typer.Context) -> list[tuple[str, str]]:
     """The nodes in the configuration of --config, or in a shipped one."""
-    from raftbook.config.cluster_file import load_config
+    from raftbook.cluster.config.cluster_file import load_config
 
     try:
         config = load_config(str(context.params.get("config") or DEFAULT_CONFIG), os.environ)

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from cli.common.access import Access, talk
 from cli.display.errors import sentence_of
 from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
-from raftbook.json_format.decimals import Decimals, Pair
-from raftbook.json_format.typed.units import Goods
+from raftbook.formats.json.decimals import Decimals, Pair
+from raftbook.formats.json.typed.units import Goods
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient

@@ -13,7 +13,7 @@ from raftbook.errors import InvalidCommandError
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
-    from raftbook.json_format.decimals import Decimals
+    from raftbook.formats.json.decimals import Decimals
 
 _OF_THE_LIST: Final = ("symbol", "account", "valid_for_s")
 _OF_EACH_ORDER: Final = ("self_trade_prevention", "generation", "label")
@@ -39,7 +39,7 @@ class Links(NamedTuple):
 
 def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     """The fields of the list, or None without links. Raises WrongUsageError or InvalidCommandError."""
-    from raftbook.json_format import KeptConditions, command_from_fields
+    from raftbook.formats.json import KeptConditions, command_from_fields
 
     given = [name for name, price in links._asdict().items() if price is not None]
     if not given:

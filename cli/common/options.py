@@ -208,7 +208,7 @@ def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
     def parse(value: str) -> str:
         if value in allowed:
             return value
-        from raftbook.json_format.typed.spellings import value_of
+        from raftbook.formats.json.typed.spellings import value_of
 
         meant = value_of(field, value)
         if meant not in allowed:
@@ -225,7 +225,7 @@ def amount(field: str) -> Callable[[str], str]:
     """
 
     def parse(value: str) -> str:
-        from raftbook.json_format.typed.spellings import NUMBERS, value_of
+        from raftbook.formats.json.typed.spellings import NUMBERS, value_of
 
         return value_of(field if field in NUMBERS else "price", value)
 
@@ -236,7 +236,7 @@ def _plain_number(value: str | float, decimals: int | None = None) -> str | floa
     """The number without marks of thousands, and with a point before its decimals."""
     if not isinstance(value, str) or value.isdecimal():
         return value
-    from raftbook.json_format.typed.typed_numbers import doubt_about, read_number, split_units
+    from raftbook.formats.json.typed.typed_numbers import doubt_about, read_number, split_units
 
     if split_units(value)[0]:
         return value  # A count is not money, and 5 min is not 5 s.
@@ -263,7 +263,7 @@ def whole_number(minimum: int) -> Callable[[str], int]:
 
 def moment(value: str | int) -> int:
     """A parser of times: nanoseconds since the epoch, or ISO 8601 with an offset. Returns nanoseconds."""
-    from raftbook.json_format.typed.iso_times import mistaken_unit, parse_time
+    from raftbook.formats.json.typed.iso_times import mistaken_unit, parse_time
 
     text = str(value)
     try:
@@ -279,7 +279,7 @@ def moment(value: str | int) -> int:
 
 def bound(value: str | int) -> int:
     """A parser of the start or the end of a period: as `moment`, or a date. Returns nanoseconds."""
-    from raftbook.json_format.typed.iso_times import parse_bound
+    from raftbook.formats.json.typed.iso_times import parse_bound
 
     try:
         return parse_bound(str(value))
@@ -290,7 +290,7 @@ def bound(value: str | int) -> int:
 def instrument_spec(value: str) -> AddInstrument:
     """A parser of instruments: SYMBOL,price_decimals=2,tick_size=0.01,…"""
     from raftbook.errors import InvalidCommandError
-    from raftbook.json_format import parse_instrument_spec
+    from raftbook.formats.json import parse_instrument_spec
 
     try:
         return parse_instrument_spec(value)

@@ -71,7 +71,7 @@ def submit_and_report(
     With `wait_s` 0, a pending report is enough. Raises InvalidCommandError before anything is sent.
     """
     from cli.common.decimals import NodeDecimals
-    from raftbook.json_format import KeptConditions, command_from_fields
+    from raftbook.formats.json import KeptConditions, command_from_fields
     from raftbook.vocabulary.commands import COMMANDS
 
     decimals = NodeDecimals(access)

@@ -54,7 +54,7 @@ def demo(
     With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
     and stays open until Ctrl-C.
     """
-    from raftbook.trial.local_cluster import run_until_ended
+    from raftbook.trials.processes.local_cluster import run_until_ended
 
     del no_browser  # No page is opened.
     if keep:

@@ -13,7 +13,7 @@ from raftbook.errors import RaftbookError
 from raftbook.sandbox.director import running
 from raftbook.sandbox.market.markets import Markets, assets_for, deposits_for, pairs_of, usual_instruments, values_of
 from raftbook.sandbox.options import Options
-from raftbook.trial.local_cluster import are_free, funded_market
+from raftbook.trials.processes.local_cluster import are_free, funded_market
 
 USUAL_PORTS: Final = (8101, 8102, 8103)
 """If they are free, all other commands find the market by default."""

@@ -18,15 +18,15 @@ import httpx
 
 from cli.display.errors import tell
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.notary.receipts import check_receipt
-from raftbook.simulation.workload import OrderFlow
-from raftbook.trial.doors import HttpDoor, InstanceDoor
-from raftbook.trial.ledger import Ledger
-from raftbook.trial.local_cluster import LocalCluster, funded_market
-from raftbook.trial.log_check import LogCheck, check_logs, read_log
-from raftbook.trial.recorded_flow import read_commands
-from raftbook.trial.traders import Trader
+from raftbook.trials.processes.doors import HttpDoor, InstanceDoor
+from raftbook.trials.processes.ledger import Ledger
+from raftbook.trials.processes.local_cluster import LocalCluster, funded_market
+from raftbook.trials.processes.log_check import LogCheck, check_logs, read_log
+from raftbook.trials.processes.recorded_flow import read_commands
+from raftbook.trials.processes.traders import Trader
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import AddInstrument, Command, NewOrder
 from raftbook.vocabulary.types import Number
 

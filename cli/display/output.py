@@ -50,7 +50,7 @@ def wants_table(output: OutputFormat | None) -> bool:
 
 
 def print_json(value: object) -> None:
-    from raftbook.json_format import dumps
+    from raftbook.formats.json import dumps
 
     try:
         line = dumps(value)

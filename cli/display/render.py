@@ -348,7 +348,7 @@ FEES: Final = (
 
 
 def _largest_total(asset: Json) -> str:
-    from raftbook.json_format.asset_units import largest_total
+    from raftbook.formats.json.asset_units import largest_total
 
     return largest_total(asset["decimals"])
 

@@ -1,4 +1,4 @@
-"""`-o csv`: lists for spreadsheets. `raftbook submit --file` can read a list of orders again (raftbook/order_files).
+"""`-o csv`: lists for spreadsheets. `raftbook submit --file` can read a list of orders again.
 
 Excel and LibreOffice read a cell as a number, a date or a formula if it looks like one, even in quotes: the account
 `007` would become 7, and `=1+1` would be calculated. Only such text gets an apostrophe in front, since programs that
@@ -158,7 +158,7 @@ def _cell(column: str, value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if column in TIME_FIELDS and isinstance(value, int):
-        from raftbook.json_format.typed.iso_times import iso_time
+        from raftbook.formats.json.typed.iso_times import iso_time
 
         return iso_time(value)
     return text_cell(str(value)) if column in _TEXTS else str(value)
@@ -258,7 +258,7 @@ def exporter_for(
 def _lines(file: Any, file_format: Format, what: str) -> Callable[[Json], object]:
     if file_format is Format.CSV:
         return row_writer(COLUMNS[what], file)
-    from raftbook.json_format import dumps
+    from raftbook.formats.json import dumps
 
     return lambda row: file.write(dumps(row).decode() + "\n")
 
@@ -272,7 +272,7 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
         raise WrongUsageError("parquet needs another package: pip install pyarrow") from error
     from msgspec.structs import fields
 
-    from raftbook.json_format import answers
+    from raftbook.formats.json import answers
 
     documents = {
         "fills": answers.Fill,

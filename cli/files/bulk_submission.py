@@ -33,7 +33,7 @@ from cli.display.spreadsheet import report_writer
 from cli.files.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
-from raftbook.order_files import Line
+from raftbook.formats.order_files import Line
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:

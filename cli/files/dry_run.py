@@ -27,9 +27,8 @@ from cli.files.bulk_submission import LostAnswers, commands_of, default_path, is
 from cli.files.market_view import MarketView, exchange_of, view_for
 from cli.files.matcher import ORIGIN, execute
 from cli.files.order_file import FileCommand, UnreadableLinesError
-from raftbook.desk.order_warnings import warning_of_orders
 from raftbook.errors import InvalidCommandError, NotEnabledError
-from raftbook.json_format import (
+from raftbook.formats.json import (
     Conditions,
     Json,
     KeptConditions,
@@ -40,7 +39,8 @@ from raftbook.json_format import (
     event_to_json,
     order_to_json,
 )
-from raftbook.json_format.numbers import average_price, number_text, price_text
+from raftbook.formats.json.numbers import average_price, number_text, price_text
+from raftbook.serving.desk.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import OF_TRADERS, Command, NewOrder

@@ -13,7 +13,7 @@ from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, AddInstrument, Command, NewList, SetStatus, Settle
 from raftbook.vocabulary.fields import Amount, Word

@@ -10,7 +10,7 @@ import msgspec
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import (
+from raftbook.formats.json import (
     Json,
     admitted,
     book_to_json,
@@ -21,9 +21,9 @@ from raftbook.json_format import (
     record_to_json,
     value_of_field,
 )
-from raftbook.json_format.decimals import ExchangeDecimals
-from raftbook.json_format.typed.iso_times import parse_time
-from raftbook.order_files import Line
+from raftbook.formats.json.decimals import ExchangeDecimals
+from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.formats.order_files import Line
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason

@@ -26,14 +26,14 @@ import msgspec
 from cli.display.errors import WrongUsageError, tell
 from raftbook.client.arguments import ID_FIELDS
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import Json, KeptConditions
-from raftbook.json_format.typed.iso_times import mistaken_unit
-from raftbook.json_format.typed.spellings import respelled
-from raftbook.order_files import Line, OrderFileReader, with_decided_numbers
-from raftbook.order_files.streams import CHUNK_BYTES, command_of, read_batches
+from raftbook.formats.json import Json, KeptConditions
+from raftbook.formats.json.typed.iso_times import mistaken_unit
+from raftbook.formats.json.typed.spellings import respelled
+from raftbook.formats.order_files import Line, OrderFileReader, with_decided_numbers
+from raftbook.formats.order_files.streams import CHUNK_BYTES, command_of, read_batches
 
 if TYPE_CHECKING:
-    from raftbook.json_format.decimals import Decimals
+    from raftbook.formats.json.decimals import Decimals
 
 LINES_NAMED: Final = 5
 """How many lines that cannot be read a message names after the first."""

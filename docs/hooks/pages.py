@@ -28,8 +28,8 @@ PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "CHANGELOG.md": "changelog.md",
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
-    "raftbook/replication/PYSYNCOBJ.md": "pysyncobj.md",
-    "raftbook/simulation/DESIGN.md": "simulator.md",
+    "raftbook/cluster/replication/PYSYNCOBJ.md": "pysyncobj.md",
+    "raftbook/trials/simulation/DESIGN.md": "simulator.md",
 }
 """The pages of the files outside docs/, for links to them."""
 

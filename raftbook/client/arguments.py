@@ -8,15 +8,15 @@ from decimal import Decimal
 from typing import Final, TypeAlias, TypeVar, cast
 from urllib.parse import quote
 
+from raftbook.basics.near_names import nearest
 from raftbook.client.plain_values import is_frame, plain, plain_fields, rows_of
 from raftbook.client.transport.ids import random_id
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
-from raftbook.json_format.form_reader import id_in_list
-from raftbook.json_format.forms import FORMS
-from raftbook.json_format.typed.iso_times import parse_bound
-from raftbook.json_format.typed.spellings import field_named
-from raftbook.near_names import nearest
+from raftbook.formats.json import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
+from raftbook.formats.json.form_reader import id_in_list
+from raftbook.formats.json.forms import FORMS
+from raftbook.formats.json.typed.iso_times import parse_bound
+from raftbook.formats.json.typed.spellings import field_named
 from raftbook.vocabulary.commands import Command
 
 CommandLike: TypeAlias = "Command | Mapping[str, object]"

@@ -11,7 +11,7 @@ import msgspec
 
 from raftbook.client.transport.answers import COMPLETE_HEADER, Answer
 from raftbook.errors import ProblemError, UnreachableError
-from raftbook.history.extent import Span, without
+from raftbook.records.history.extent import Span, without
 from raftbook.vocabulary.types import MAX_INTEGER
 
 Indexes = tuple[int, int]

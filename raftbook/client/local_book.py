@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from raftbook.client.tables import MOST_SHOWN, book_html
 from raftbook.errors import SequenceGapError, UnreachableError
-from raftbook.json_format import decimal_text
+from raftbook.formats.json import decimal_text
 from raftbook.market_data import Level2Book, Level3Book, LevelChange, OrderChange
 from raftbook.vocabulary.types import Side
 

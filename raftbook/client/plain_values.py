@@ -12,7 +12,7 @@ from math import isfinite
 from typing import Any, Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.typed.iso_times import parse_time
+from raftbook.formats.json.typed.iso_times import parse_time
 
 _READY: Final = frozenset({str, int, bool, type(None)})
 _EXACT_UP_TO: Final = 2**53

@@ -40,8 +40,8 @@ from raftbook.client.transport.nodes import (
     may_have_been_taken,
 )
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-from raftbook.json_format import value_of_field
-from raftbook.json_format.fields import MAX_VALID_FOR_S
+from raftbook.formats.json import value_of_field
+from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.commands import TABLE
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import msgspec
 from raftbook.errors import RaftbookError
 from raftbook.sandbox.director import running
 from raftbook.sandbox.options import Options
-from raftbook.trial.local_cluster import run_until_ended
+from raftbook.trials.processes.local_cluster import run_until_ended
 
 
 def _tell(document: object) -> None:

@@ -10,16 +10,16 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Final
 
+from raftbook.basics.file_names import HISTORY_PATH
+from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.signing_key import signer_of
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.network.binding import new_cluster_id
+from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.errors import ConfigError
-from raftbook.file_names import HISTORY_PATH
-from raftbook.history.selection import items_of
-from raftbook.history.store import Store
-from raftbook.member.member import CONFIGURATION_ORIGIN
-from raftbook.member.signing_key import signer_of
-from raftbook.member.storage_folder import StorageFolder
-from raftbook.replication.network.binding import new_cluster_id
-from raftbook.replication.storage.disk import FileDisk
+from raftbook.records.history.selection import items_of
+from raftbook.records.history.store import Store
 from raftbook.sandbox.market.past import earliest, past
 from raftbook.sandbox.market.traders import Traders
 from raftbook.sandbox.plan import Plan

@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
-from raftbook.child_processes import module_command, with_import_path
+from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.errors import NoQuorumError, UnreachableError
 from raftbook.sandbox.link import Handlers, Link
-from raftbook.trial.local_cluster import LOG_TAIL_LINES, NodeFailedError
+from raftbook.trials.processes.local_cluster import LOG_TAIL_LINES, NodeFailedError
 
 _MODULE: Final = "raftbook.sandbox.nodes.process"
 

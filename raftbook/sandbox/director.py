@@ -14,9 +14,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftbook.config.cluster_file import dumps
+from raftbook.basics.near_names import check_symbol
+from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, ProblemError, RaftbookError
-from raftbook.near_names import check_symbol
 from raftbook.sandbox.beginning import write_beginning
 from raftbook.sandbox.cluster import Nodes
 from raftbook.sandbox.faults import Fault, Faults, Visitor
@@ -24,7 +24,7 @@ from raftbook.sandbox.market.markets import Markets
 from raftbook.sandbox.market.prices import Playback, Prices, checked_price
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import Plan, plan_of
-from raftbook.trial.local_cluster import ended_at_once
+from raftbook.trials.processes.local_cluster import ended_at_once
 
 _STEP_S: Final = 1.0
 """Between two steps of the traders."""

@@ -8,10 +8,10 @@ from decimal import Decimal
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+from raftbook.basics.near_names import check_symbol
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
-from raftbook.json_format import decimal_text
-from raftbook.json_format.numbers import price_text
-from raftbook.near_names import check_symbol
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
 from raftbook.sandbox.market.client_view import ClientView, Holdings, instrument_from, price_from
 from raftbook.sandbox.market.markets import Pair
 from raftbook.sandbox.market.prices import Prices

@@ -13,7 +13,7 @@ from decimal import Decimal
 from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from raftbook.child_processes import module_command, with_import_path
+from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
-from raftbook.server.formats.problems import problem_of
+from raftbook.serving.server.formats.problems import problem_of
 
 Handlers = Mapping[str, Callable[..., Awaitable[object]]]
 

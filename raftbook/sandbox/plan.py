@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftbook.config.cluster import (
+from raftbook.cluster.config.cluster import (
     BinanceConfig,
     ClusterConfig,
     Config,
@@ -20,10 +20,10 @@ from raftbook.config.cluster import (
     LimitsConfig,
     NodeConfig,
 )
-from raftbook.config.cluster_file import parse_config, read_named, shipped_configs
+from raftbook.cluster.config.cluster_file import parse_config, read_named, shipped_configs
 from raftbook.errors import AddressInUseError, ConfigError, InvalidCommandError
-from raftbook.json_format.typed.units import fits, sign_of
-from raftbook.price_files import Recording, assets_of, read_recording
+from raftbook.formats.json.typed.units import fits, sign_of
+from raftbook.formats.price_files import Recording, assets_of, read_recording
 from raftbook.sandbox.market.exchange_info import check_symbols, read_exchange_info
 from raftbook.sandbox.market.markets import (
     Markets,
@@ -37,7 +37,7 @@ from raftbook.sandbox.market.markets import (
     values_of,
 )
 from raftbook.sandbox.options import Options
-from raftbook.trial.local_cluster import are_free, free_ports
+from raftbook.trials.processes.local_cluster import are_free, free_ports
 from raftbook.vocabulary.commands import AddInstrument
 
 MOST_SYMBOLS: Final = 50

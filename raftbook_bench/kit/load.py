@@ -25,15 +25,15 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from raftbook.binary_format import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
-from raftbook.binary_format.requests import encode_request, messages_of
 from raftbook.client.arguments import as_document
-from raftbook.doors.fix.protocol.codec import SOH, framed, time_text, written
-from raftbook.doors.fix.protocol.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
+from raftbook.cluster.offline.node_folder import where_zeros_begin
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
-from raftbook.offline.node_folder import where_zeros_begin
-from raftbook.server.client_frames import frame_bytes
-from raftbook.simulation.workload import OrderFlow
+from raftbook.formats.binary import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
+from raftbook.formats.binary.requests import encode_request, messages_of
+from raftbook.serving.doors.fix.protocol.codec import SOH, framed, time_text, written
+from raftbook.serving.doors.fix.protocol.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
+from raftbook.serving.server.client_frames import frame_bytes
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
 from raftbook_bench.kit.measurement import SEED, Bench, BenchmarkFailedError, percentiles, resting_orders
 from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process

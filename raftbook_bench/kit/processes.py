@@ -16,11 +16,11 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 import uvloop
 
-from raftbook.child_processes import spawning, with_import_path
+from raftbook.basics.child_processes import spawning, with_import_path
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import BinanceConfig, FixConfig, LimitsConfig
+from raftbook.cluster.config.cluster import BinanceConfig, FixConfig, LimitsConfig
 from raftbook.engine import Command
-from raftbook.trial.local_cluster import ACME, LocalCluster, free_ports
+from raftbook.trials.processes.local_cluster import ACME, LocalCluster, free_ports
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 

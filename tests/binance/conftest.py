@@ -9,8 +9,8 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.config.cluster import SecurityConfig
-from raftbook.json_format import command_from_json, dumps
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.formats.json import command_from_json, dumps
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.binance.signing import Trader
 from tests.support.keyed_venue import KEYS

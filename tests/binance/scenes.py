@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.doors.binance.account_events import AccountEvents
-from raftbook.doors.binance.common.calls import number
-from raftbook.server.formats.slices import Slices
+from raftbook.serving.doors.binance.account_events import AccountEvents
+from raftbook.serving.doors.binance.common.calls import number
+from raftbook.serving.server.formats.slices import Slices
 from raftbook.vocabulary.commands import Deposit, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 

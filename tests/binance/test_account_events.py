@@ -12,13 +12,13 @@ from itertools import islice, pairwise
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.desk.order_pasts import KnownOrder, known_orders
-from raftbook.doors.binance.account_events import AccountEvents
-from raftbook.doors.binance.common.shapes import known_order_to_json, order_status
-from raftbook.doors.binance.websocket import MessageSession
-from raftbook.doors.binance.ws_api import PATH
-from raftbook.server.formats.slices import Slices
-from raftbook.simulation.workload import OrderFlow
+from raftbook.serving.desk.order_pasts import KnownOrder, known_orders
+from raftbook.serving.doors.binance.account_events import AccountEvents
+from raftbook.serving.doors.binance.common.shapes import known_order_to_json, order_status
+from raftbook.serving.doors.binance.websocket import MessageSession
+from raftbook.serving.doors.binance.ws_api import PATH
+from raftbook.serving.server.formats.slices import Slices
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, OrderStatus
 from tests.binance.ws_client import WsClient, open_ws

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.doors.binance.account_events import AccountEvents
+from raftbook.serving.doors.binance.account_events import AccountEvents
 from tests.engine.script_commands import parse_command
 
 UNITS = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"

@@ -6,9 +6,9 @@ import httpx
 import msgspec
 import pytest
 
-from raftbook.config.cluster import BinanceConfig, SecurityConfig
-from raftbook.config.cluster_file import load_config
-from raftbook.process.node_app import server_of
+from raftbook.cluster.config.cluster import BinanceConfig, SecurityConfig
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.types import Role
 from tests.binance.signing import Trader
 from tests.binance.test_market import enter, get

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftbook.doors.binance.common.market_shapes import kline_of
 from raftbook.market_data.candles import ALL_INTERVALS, Candle
+from raftbook.serving.doors.binance.common.market_shapes import kline_of
 from tests.binance.test_market import enter, get, trade
 from tests.support.sample_orders import order, sell
 

@@ -8,12 +8,12 @@ from itertools import islice
 import pytest
 from msgspec.structs import replace
 
-from raftbook.desk.list_pasts import known_lists
-from raftbook.desk.order_pasts import known_orders
-from raftbook.doors.binance.common.list_shapes import list_to_json
-from raftbook.doors.binance.common.shapes import known_order_to_json
 from raftbook.errors import NotReadyError
-from raftbook.simulation.workload import OrderFlow
+from raftbook.serving.desk.list_pasts import known_lists
+from raftbook.serving.desk.order_pasts import known_orders
+from raftbook.serving.doors.binance.common.list_shapes import list_to_json
+from raftbook.serving.doors.binance.common.shapes import known_order_to_json
+from raftbook.trials.simulation.workload import OrderFlow
 from tests.binance.scenes import deposit, fields, listen, trade_at
 from tests.binance.signing import done, refused
 from tests.binance.ws_client import open_ws

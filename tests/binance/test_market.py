@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.json_format import command_from_json, dumps
+from raftbook.formats.json import command_from_json, dumps
 from tests.support.sample_orders import ACME, order, sell
 
 NO_EXPIRY = 2**63 - 1
@@ -223,7 +223,7 @@ async def sweep(client, number=0):
 
 
 async def test_aggregates_and_tickers_are_whole_beyond_the_trades_that_a_book_keeps(node, monkeypatch):
-    for module in ("state_machine", "doors.binance.handlers.market"):
+    for module in ("state_machine", "serving.doors.binance.handlers.market"):
         monkeypatch.setattr(f"raftbook.{module}.TRADES_KEPT", 5)
     for number in range(3):
         await sweep(node, number)

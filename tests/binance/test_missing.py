@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from raftbook.doors.binance.handlers.requests import REQUESTS
-from raftbook.doors.binance.streams import stream_of
-from raftbook.doors.binance.ws_api import _OWN_REQUESTS
+from raftbook.serving.doors.binance.handlers.requests import REQUESTS
+from raftbook.serving.doors.binance.streams import stream_of
+from raftbook.serving.doors.binance.ws_api import _OWN_REQUESTS
 
 MANUAL = Path(__file__).parents[2] / "docs/binance/index.md"
 

@@ -6,11 +6,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import astuple, replace
 
-from raftbook.desk.order_pasts import KnownOrder
-from raftbook.doors.binance.common.order_text import acknowledged_text, canceled_text, placed_text
-from raftbook.doors.binance.common.shapes import ACKNOWLEDGED, canceled_to_json, placed_to_json
 from raftbook.engine import OrderState, OrderStatus, OrderType, SelfTradePrevention, Side, TimeInForce
-from raftbook.json_format import dumps
+from raftbook.formats.json import dumps
+from raftbook.serving.desk.order_pasts import KnownOrder
+from raftbook.serving.doors.binance.common.order_text import acknowledged_text, canceled_text, placed_text
+from raftbook.serving.doors.binance.common.shapes import ACKNOWLEDGED, canceled_to_json, placed_to_json
 from raftbook.vocabulary.event_bytes import encode_plain, without_unset
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.engine.exchanges import exchange_with

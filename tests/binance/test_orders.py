@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from raftbook.doors.binance.common.errors import fault_of
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
+from raftbook.serving.doors.binance.common.errors import fault_of
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, refused
 from tests.support.memory_node import MemoryNode

@@ -12,11 +12,11 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.config.cluster import BinanceConfig
-from raftbook.desk.feeds import delivery
-from raftbook.doors.binance.market_streams import Stream
-from raftbook.process.node_app import server_of
-from raftbook.server.websocket_protocol import NodeWebSocketProtocol
+from raftbook.cluster.config.cluster import BinanceConfig
+from raftbook.serving.desk.feeds import delivery
+from raftbook.serving.doors.binance.market_streams import Stream
+from raftbook.serving.process.node_app import server_of
+from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
 from tests.binance.conftest import open_market
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import BANDED, enter, get, sweep, trade
@@ -296,7 +296,7 @@ async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(node
 
 
 async def test_other_summaries_and_candles_are_those_of_the_requests(node, service, url, monkeypatch):
-    monkeypatch.setattr("raftbook.doors.binance.streams.TICK_S", 0.01)
+    monkeypatch.setattr("raftbook.serving.doors.binance.streams.TICK_S", 0.01)
     await sweep(node)
     kinds = ("ticker", "ticker_4h", "avgPrice", "referencePrice", "kline_1d@+08:00")
     names = [*(f"spot@{kind}" for kind in kinds), "!ticker@arr", "!ticker_4h@arr"]

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from raftbook.doors.binance.handlers.klines import read_zone
-from raftbook.doors.binance.handlers.tickers import read_window
+from raftbook.serving.doors.binance.handlers.klines import read_zone
+from raftbook.serving.doors.binance.handlers.tickers import read_window
 from tests.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.binance.test_market import BANDED, get, trade
 

@@ -6,8 +6,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from raftbook.doors.binance.common.time_unit import in_microseconds
-from raftbook.doors.binance.handlers.requests import REQUESTS
+from raftbook.serving.doors.binance.common.time_unit import in_microseconds
+from raftbook.serving.doors.binance.handlers.requests import REQUESTS
 from tests.binance.test_market import get, trade
 from tests.binance.test_streams import read
 from tests.binance.ws_client import open_ws

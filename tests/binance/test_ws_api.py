@@ -12,8 +12,8 @@ from msgspec import Raw
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from raftbook.doors.binance.ws_requests import texts_of
 from raftbook.security.hmac_secrets import secret_of
+from raftbook.serving.doors.binance.ws_requests import texts_of
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import async_playwright, expect
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import FeeAsset, Number
 from tests.browser.chromium import NoBrowserError, launch

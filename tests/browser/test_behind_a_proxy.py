@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from playwright.async_api import expect
 
-from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.security.certificates import LEAF_DAYS
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_page import enter

@@ -6,8 +6,8 @@ import pytest
 from playwright.async_api import expect
 
 from raftbook.client import RaftbookClient
-from raftbook.group.keys import keys_of
 from raftbook.security.signing import format_key
+from raftbook.serving.group.keys import keys_of
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_venue import deposit, enter, open_with_key, press

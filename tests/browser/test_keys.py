@@ -12,7 +12,7 @@ import msgspec
 import pytest_asyncio
 from playwright.async_api import expect
 
-from raftbook.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.security.signing import ApiKey, derive_public_key, format_key
 from raftbook.vocabulary.commands import CreateKey
 from raftbook.vocabulary.types import Role

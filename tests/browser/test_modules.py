@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from raftbook.doors.v1.page import load_assets
 from raftbook.market_data.candles import CANDLE_INTERVALS, SECOND_NS
 from raftbook.security import signing
+from raftbook.serving.doors.v1.page import load_assets
 from raftbook.vocabulary.types import Role
 from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ, UNITS
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from playwright.async_api import Browser, Page
 
-    from raftbook.trial.local_cluster import LocalCluster
+    from raftbook.trials.processes.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import httpx
     from playwright.async_api import Locator, Page
 
-    from raftbook.trial.local_cluster import LocalCluster
+    from raftbook.trials.processes.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -8,7 +8,7 @@ import pytest
 from playwright.async_api import expect
 
 from raftbook import RaftbookClient
-from raftbook.maintenance.repair import vote_alone
+from raftbook.cluster.maintenance.repair import vote_alone
 from tests.browser.conftest import Pages
 from tests.browser.test_page import enter
 from tests.system.system_cluster import SystemCluster

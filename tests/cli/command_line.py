@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import SecurityConfig
-from raftbook.process.node_app import NodeApp
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import format_key
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.api_keys import creation_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME

@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from typer.testing import CliRunner
 
 from cli.main import app
-from raftbook.config.cluster import SecurityConfig
-from raftbook.config.cluster_file import parse_config
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.errors import BusyError
-from raftbook.process.node_app import NodeApp
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.security.signing import derive_public_key, format_key, parse_key
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.memory_node import MemoryNode, make_config

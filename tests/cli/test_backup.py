@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from raftbook.config.cluster_file import dumps, load_config
-from raftbook.replication.network.binding import encode_cluster_id
-from tests.offline.written_node import ACME, WrittenNode, write_config, write_history
+from raftbook.cluster.config.cluster_file import dumps, load_config
+from raftbook.cluster.replication.network.binding import encode_cluster_id
+from tests.cluster.offline.written_node import ACME, WrittenNode, write_config, write_history
 
 
 @pytest.fixture

@@ -26,9 +26,9 @@ from websockets.asyncio.server import serve
 from cli.display import bench_report as report
 from raftbook.engine import Exchange, NewOrder, ReplaceOrder, TimeInForce, Trade
 from raftbook.errors import BusyError
-from raftbook.json_format import dumps, report_to_json
-from raftbook.server.formats.problems import problem_json
-from raftbook.simulation.workload import OrderFlow
+from raftbook.formats.json import dumps, report_to_json
+from raftbook.serving.server.formats.problems import problem_json
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook_bench import binance, client, cluster, engine, feed, fix, history, instances, neighbours, recovery, shards
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
@@ -432,4 +432,4 @@ def test_what_is_compared_with_is_the_original():
     code = "import raftbook_bench.kit.processes, raftbook_bench.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert "pysyncobj" in loaded.stdout.split()
-    assert "raftbook.replication.syncobj" not in loaded.stdout.split()
+    assert "raftbook.cluster.replication.syncobj" not in loaded.stdout.split()

@@ -1,4 +1,4 @@
-"""`raftbook demo` with real nodes. tests/trial shows that its check finds what is wrong."""
+"""`raftbook demo` with real nodes. tests/trials/processes shows that its check finds what is wrong."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ import pytest
 from cli.demo.command import temporary_folder
 from raftbook.client import connect
 from raftbook.errors import ConfigError
-from raftbook.trial.local_cluster import NodeFailedError
+from raftbook.trials.processes.local_cluster import NodeFailedError
 from tests.cli.command_line import PROJECT_ROOT, environment
 
 

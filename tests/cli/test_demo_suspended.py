@@ -10,12 +10,12 @@ import httpx
 import pytest
 
 from raftbook.errors import NoQuorumError
-from raftbook.simulation.workload import OrderFlow
-from raftbook.trial import local_cluster, traders
-from raftbook.trial.doors import HttpDoor
-from raftbook.trial.ledger import Ledger
-from raftbook.trial.local_cluster import LocalCluster
-from raftbook.trial.traders import Trader
+from raftbook.trials.processes import local_cluster, traders
+from raftbook.trials.processes.doors import HttpDoor
+from raftbook.trials.processes.ledger import Ledger
+from raftbook.trials.processes.local_cluster import LocalCluster
+from raftbook.trials.processes.traders import Trader
+from raftbook.trials.simulation.workload import OrderFlow
 from tests.support.raw_http import serving, until
 
 

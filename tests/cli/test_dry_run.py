@@ -11,8 +11,8 @@ import pytest
 from cli.files.dry_run import DryRun, in_words
 from cli.files.market_view import view_for
 from raftbook.client import RaftbookClient
-from raftbook.json_format import command_from_fields
-from raftbook.process.node_app import NodeApp
+from raftbook.formats.json import command_from_fields
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.memory_node import START_TIME, MemoryNode
 from tests.support.money import MONEY

@@ -14,7 +14,7 @@ from cli.root_group import RootGroup
 from raftbook.errors import ProblemError, UnreachableError
 from tests.cli.served_node import served_node
 from tests.client.commands import new
-from tests.offline.written_node import ACME, WrittenNode
+from tests.cluster.offline.written_node import ACME, WrittenNode
 from tests.support.money import MONEY
 
 SPEC = "EXTRA,price_decimals=2,quantity_decimals=0"
@@ -98,11 +98,11 @@ ELSEWHERE = {
     "instance status": "tests/system/test_instances.py, with an instance",
     "instance compare": "as well",
     "account revoke": "tests/cli/test_account.py, which knows the id of a key",
-    "account import": "tests/group/test_import.py, with a roster",
+    "account import": "tests/serving/group/test_import.py, with a roster",
     "ranking": "tests/system/test_documentation.py, which follows docs/group.md",
     "instrument settle": "tests/cli/test_venue.py, with a contract",
-    "fix password": "tests/doors/fix/test_door.py, which logs on with it",
-    "fix end": "tests/doors/fix/test_operating.py, with sessions",
+    "fix password": "tests/serving/doors/fix/test_door.py, which logs on with it",
+    "fix end": "tests/serving/doors/fix/test_operating.py, with sessions",
     "fix reset": "as well",
     "fix forget": "as well",
     "backup": "tests/cli/test_backup.py, with a folder to copy",

@@ -14,12 +14,12 @@ import pytest
 
 from cli.commands.log import ENTRY_HEADER, entry_line
 from cli.display.render import event_line
-from raftbook.json_format import book_to_json
-from raftbook.offline import Audit, StoredNode, entry_to_json, events_to_json
+from raftbook.cluster.offline import Audit, StoredNode, entry_to_json, events_to_json
+from raftbook.formats.json import book_to_json
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, Tick
 from raftbook.vocabulary.types import Number, Side
 from tests.cli.command_line import PROJECT_ROOT, environment
-from tests.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, STEP_NS, WrittenNode, fingerprint, order
+from tests.cluster.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, STEP_NS, WrittenNode, fingerprint, order
 from tests.support.sample_sessions import ONE_OF_EACH
 
 

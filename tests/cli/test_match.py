@@ -15,9 +15,9 @@ from typer.testing import CliRunner
 
 from cli.files.matcher import Matcher
 from cli.main import app
-from raftbook.order_files import Line, OrderFileReader
-from raftbook.order_files.lines import MAX_LINE_BYTES
-from raftbook.order_files.streams import CHUNK_BYTES, read_batches
+from raftbook.formats.order_files import Line, OrderFileReader
+from raftbook.formats.order_files.lines import MAX_LINE_BYTES
+from raftbook.formats.order_files.streams import CHUNK_BYTES, read_batches
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 ACME = "ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1"

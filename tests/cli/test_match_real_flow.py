@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from raftbook.json_format import command_to_json, dumps
+from raftbook.formats.json import command_to_json, dumps
 from tests.support.recorded_flow import read_recorded_flow
 
 pytestmark = pytest.mark.xdist_group("real flow")

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from cli.main import app
 from raftbook import SyncClient
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from tests.cli.served_node import served_node
 from tests.cli.test_match import match
 

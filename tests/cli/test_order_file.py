@@ -19,11 +19,11 @@ from cli.files.bulk_submission import BulkSubmission, LostAnswers
 from cli.files.order_file import OrderFile
 from cli.main import app
 from raftbook.client import connect
-from raftbook.order_files import OrderFileReader
+from raftbook.formats.order_files import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, environment
 from tests.cli.served_node import served_node
-from tests.order_files.made_workbooks import workbook
+from tests.formats.order_files.made_workbooks import workbook
 from tests.support.prepared_processes import PreparedCluster
 
 ORDER = {"op": "new", "symbol": "ACME", "account": "a", "side": "buy", "price": "10", "quantity": "1"}

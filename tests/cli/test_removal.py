@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cli.display.errors import ExitCode
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 

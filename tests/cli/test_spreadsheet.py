@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from cli.display.spreadsheet import text_cell
 from cli.main import app
-from raftbook.json_format.typed.iso_times import iso_time, parse_time
+from raftbook.formats.json.typed.iso_times import iso_time, parse_time
 from tests.cli.served_node import served_node
 from tests.client.commands import new
 from tests.support.spreadsheet_texts import LEFT_ALONE, RUN_OR_CHANGED

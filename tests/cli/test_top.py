@@ -14,7 +14,7 @@ from cli.main import app
 from cli.top.app import MARKET_COLUMNS, BookScreen, HelpScreen, TopApp, fitting, rate_text
 from cli.top.source import Source, disagreeing
 from raftbook.client import RaftbookClient
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes

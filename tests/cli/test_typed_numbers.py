@@ -12,10 +12,10 @@ from typer.testing import CliRunner
 from cli.main import app
 from raftbook import SyncClient
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format.typed.typed_numbers import read_number
+from raftbook.formats.json.typed.typed_numbers import read_number
 from tests.cli.served_node import served_node
 from tests.cli.test_match import match
-from tests.order_files.test_forms import faults, read
+from tests.formats.order_files.test_forms import faults, read
 
 BOTH = "'1,085' can mean 1085 or 1.085; write 1085 or 1.0850"
 ETH = {"symbol": "ETH", "price_decimals": 3, "quantity_decimals": 3}

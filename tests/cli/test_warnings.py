@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from cli.main import app
-from raftbook.node.event_log import log_assets
+from raftbook.cluster.node.event_log import log_assets
 from raftbook.vocabulary.commands import AddAsset
 from tests.cli.served_node import served_node
 from tests.support.sample_orders import sell

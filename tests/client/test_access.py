@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import SecurityConfig
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ConfigError, InvalidKeyError, ProblemError, UnreachableError
-from raftbook.json_format import command_from_fields
-from raftbook.process.node_app import server_of
+from raftbook.formats.json import command_from_fields
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
+from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.types import Role
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S

@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient, submitting
-from raftbook.config.cluster import ClusterConfig
+from raftbook.cluster.config.cluster import ClusterConfig
 from raftbook.errors import NoQuorumError, NotReadyError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import AddNode
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S

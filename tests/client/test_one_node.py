@@ -9,7 +9,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from tests.client.commands import new, numbered
 from tests.support.memory_node import MemoryNode

@@ -10,9 +10,9 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.client.order_lines import IDLE_S
 from raftbook.client.transport import binary
-from raftbook.doors.v1.stream import session
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.security.signing import format_key
+from raftbook.serving.doors.v1.stream import session
 from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.client.commands import new, numbered

@@ -8,7 +8,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport import http
-from raftbook.desk.feeds import staleness
+from raftbook.serving.desk.feeds import staleness
 from tests.client.commands import new
 
 SINCE = 1_800_000_000_000_000_000

@@ -11,11 +11,11 @@ from cli.commands.operating.verify import advice_after
 from raftbook.client import RaftbookClient
 from raftbook.client.histories import NodeHistory, shared_parts, unfinished
 from raftbook.client.verification import NodeDigests, judge
-from raftbook.config.cluster import ClusterConfig
+from raftbook.cluster.config.cluster import ClusterConfig
 from raftbook.errors import NotReadyError
-from raftbook.history.questions import FindItems
-from raftbook.history.store import decompress
-from raftbook.process.node_app import NodeApp
+from raftbook.records.history.questions import FindItems
+from raftbook.records.history.store import decompress
+from raftbook.serving.process.node_app import NodeApp
 from tests.client.commands import new, numbered
 from tests.support.direct_history import DirectHistory, answered
 from tests.support.memory_node import FOUNDED_AT, START_TIME, STEP, MemoryNode, make_config
@@ -129,7 +129,7 @@ async def verified(url):
 
 @pytest.mark.parametrize("checksum_items", [1, 1_000])
 async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, checksum_items):
-    monkeypatch.setattr("raftbook.history.questions.CHECKSUM_ITEMS", checksum_items)
+    monkeypatch.setattr("raftbook.records.history.questions.CHECKSUM_ITEMS", checksum_items)
     url, services = three_nodes
     rewrite(services[0])  # It is packed differently.
     assert (await verified(url)).agree

@@ -15,8 +15,8 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftbook.config.cluster_file import load_config
-from raftbook.process.node_app import NodeApp
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 
 BY_NAME = re.compile(r"""(?:pipx?|uv tool) install\s+(?:-\S+\s+)*["'`]?raftbook|raftbook\[""")
 

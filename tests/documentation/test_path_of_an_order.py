@@ -12,16 +12,21 @@ import pytest
 from websockets.asyncio.client import connect
 
 import raftbook
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.server import serve
 from tests.support.single_node import single_node
 
 PACKAGE = Path(raftbook.__file__).parent
 
 ORDERS = 30
-ALWAYS_AT_WORK = {"node/pulse.py", "node/garbage_collector.py", "node/snapshots.py", "vocabulary/types.py"}
+ALWAYS_AT_WORK = {
+    "cluster/node/pulse.py",
+    "cluster/node/garbage_collector.py",
+    "cluster/node/snapshots.py",
+    "vocabulary/types.py",
+}
 """Types, and what a node does every 10 ms. On a slow machine, an order takes longer than that."""
-WITH_A_FAST_DISK = {"replication/membership.py"}
+WITH_A_FAST_DISK = {"cluster/replication/membership.py"}
 """Only then does the node ask whether the other voters are a majority."""
 
 
@@ -45,7 +50,7 @@ async def files_passed(stream, number):
     try:
         await stream.send(json.dumps(order))
         assert json.loads(await stream.recv())["report"]["status"] == "accepted"
-        while "feed/symbol_feed.py" not in passed:  # noqa: ASYNC110 - the feed follows the report, and tells nobody.
+        while "records/feed/symbol_feed.py" not in passed:  # noqa: ASYNC110 - the feed follows the report, and tells nobody.
             await asyncio.sleep(0.001)
     finally:
         sys.setprofile(None)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 from mkdocs.exceptions import PluginError
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.binance.clients.environments import CLIENTS
 from tests.support.documented_commands import steps_of
 from tools import references

@@ -25,8 +25,8 @@ from rich.console import Console
 from rich.table import Table
 
 from raftbook.engine import AddNode, ClearBook, Command, Event, Exchange, Execution, Malformed, RaiseLevel
-from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_entry
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import LoggedCommand

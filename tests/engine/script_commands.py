@@ -48,8 +48,8 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
-from raftbook.json_format import command_from_fields
-from raftbook.json_format.typed.iso_times import parse_time as parse_iso_time
+from raftbook.formats.json import command_from_fields
+from raftbook.formats.json.typed.iso_times import parse_time as parse_iso_time
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.fields import Amount, Field, Whole, Word

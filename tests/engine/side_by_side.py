@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
-from raftbook.simulation.oracle.naive_exchange import NaiveExchange
-from raftbook.simulation.world.replay import followed
 from raftbook.tape.records import decode_books, decode_tape, encode_books
+from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.trials.simulation.world.replay import followed
 from raftbook.vocabulary import decode_entry, encode_entry, encode_events, split_entry
 from raftbook.vocabulary.commands import DivisibleEntry
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS

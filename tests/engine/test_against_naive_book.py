@@ -44,7 +44,7 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
-from raftbook.simulation.workload import OrderFlow
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_at_a_venue, live_with_sessions
 from tests.engine.list_flow import OF_LEVEL_4

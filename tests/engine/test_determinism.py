@@ -25,8 +25,8 @@ from raftbook.engine import (
     TimeInForce,
     Uncross,
 )
-from raftbook.simulation.workload import OrderFlow
 from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import decode_command, decode_entry, encode_entry, split_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from tests.engine.determinism import (

@@ -14,7 +14,7 @@ import pytest
 
 from raftbook.engine import Exchange, ListType, Malformed, NewList, NewOrder, Number, OrderStatus, Reason
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import command_from_fields, command_from_json, command_to_json
+from raftbook.formats.json import command_from_fields, command_from_json, command_to_json
 from raftbook.vocabulary import MAX_COMMAND_BYTES, decode_command, encode_command
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import NO_QUANTITY

@@ -75,7 +75,7 @@ def test_the_source_is_pure(path: Path):
         "import time",
         "import os.path",
         "from random import Random",
-        "from raftbook.replication import journal",
+        "from raftbook.cluster.replication import journal",
         "import cbor2",
         "from . import types",
         "x = 0.5",
@@ -96,7 +96,7 @@ def test_the_scan_finds_what_it_looks_for(source: str):
 DIGEST_PROGRAM = """
 import hashlib
 from raftbook.engine import Entry, Exchange, Run
-from raftbook.simulation.workload import OrderFlow
+from raftbook.trials.simulation.workload import OrderFlow
 
 flow = OrderFlow(7, symbols=("ACME", "BTC", "ETH"), accounts=("alice", "bob", "carol"))
 exchange, digest = Exchange(closed_orders_kept=100), hashlib.sha256()

@@ -18,7 +18,7 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.types import NO_ORIGIN
 from tests.engine.scripting import Session, run_script
 from tests.engine.side_by_side import assert_equal_sessions

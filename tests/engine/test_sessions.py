@@ -8,7 +8,7 @@ import cbor2
 import pytest
 
 from raftbook.engine import Entry, Exchange, Malformed, Reason, Run, SessionEvent, SessionRejection
-from raftbook.history.selection import items_of
+from raftbook.records.history.selection import items_of
 from raftbook.vocabulary import MAX_COMMAND_BYTES, RawRun, decode_command, encode_command, encode_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from raftbook.vocabulary.commands import SESSION_COMMANDS, UNKNOWN_TYPE, SessionLogon, SessionRefusal, SessionRequest

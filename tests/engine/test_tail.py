@@ -20,7 +20,7 @@ from raftbook.engine import (
     Side,
     TimeInForce,
 )
-from raftbook.json_format import answers, command_from_fields, command_to_json, report_to_json
+from raftbook.formats.json import answers, command_from_fields, command_to_json, report_to_json
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import FROZEN_FIELDS, NO_QUANTITY, TAIL

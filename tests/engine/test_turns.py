@@ -10,7 +10,7 @@ import cbor2
 
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.engine.state.order import Order
-from raftbook.simulation.workload import OrderFlow
+from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.cbor import load_in_pieces
 from raftbook.vocabulary.turns import let_others_run
 from tests.engine.exchanges import backed_exchange

@@ -31,7 +31,7 @@ from raftbook.engine import (
     Uncross,
     Weekday,
 )
-from raftbook.json_format.typed.iso_times import parse_time
+from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.fields import LAST_DAY, LAST_OFFSET_FROM_S
 from raftbook.vocabulary.types import CLEARING_LEVEL, DAY_NS, DAY_S, MAX_INTEGER, SECOND_NS

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.binance.clients.environments import CLIENTS, EXAMPLES, PYTHON, Client
 from tests.binance.clients.isolation import environment_of_client
 from tests.support.documented_commands import steps_of

@@ -9,9 +9,9 @@ from typing import Any
 import cbor2
 import schemathesis
 
-from raftbook.json_format.fields import expected_of
-from raftbook.json_format.numbers import MAX_NUMBER_CHARACTERS, parse_number
-from raftbook.json_format.typed.spellings import value_of
+from raftbook.formats.json.fields import expected_of
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.typed.spellings import value_of
 
 LONGEST_WAIT_S = 0.05
 """Where a request would wait for what never comes, it shall not take long to find out."""

@@ -6,9 +6,9 @@ from collections import Counter, defaultdict
 from itertools import groupby
 
 from raftbook.engine import Entry, Exchange, Side, Trade
-from raftbook.feed import Feed
 from raftbook.market_data import Level2Book, SymbolMarket
 from raftbook.market_data.values import LevelChange, MarketUpdate, PriceLevel, RestingOrder, TopOfBook
+from raftbook.records.feed import Feed
 from tests.engine import scripting
 
 

@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
+from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import RaftbookError
-from raftbook.member.storage_folder import StorageFolder
 from raftbook.sandbox.beginning import write_beginning
 from raftbook.sandbox.faults import Fault, Faults, Visitor
 from raftbook.sandbox.market import past, traders

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from raftbook.sandbox.market.markets import assets_for, deposits_for, like_binance, pairs_of, values_of
 from raftbook.sandbox.market.prices import Playback, Prices
 from raftbook.sandbox.market.quoting import units_of

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.config.cluster_file import parse_config
+from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.errors import ConfigError
 
 if TYPE_CHECKING:
-    from raftbook.config.cluster import Config
+    from raftbook.cluster.config.cluster import Config
 
 MINIMAL = """
 [cluster]

@@ -24,7 +24,7 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -10,7 +10,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 
 WITHOUT_LEVELS: Final = "114f8246cb38b861d1b6f3e1d56bad0f45f20040"
 """Release 0.1.0, the last one without feature levels and a history. It speaks version 4 of the peer protocol."""

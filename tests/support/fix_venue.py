@@ -7,8 +7,8 @@ import re
 import socket
 import time
 
-from raftbook.doors.fix.door import FixDoor
-from raftbook.process.node_app import server_of
+from raftbook.serving.doors.fix.door import FixDoor
+from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.support.fix_text import stamp, texts_of, wire

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import httpx
 import msgspec
 
-from raftbook.config.cluster import SecurityConfig
-from raftbook.process.node_app import NodeApp
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import STREAM_TARGET
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number, Role
 from tests.support.api_keys import KeyAuth, creation_of, headers_for, key_of

@@ -5,8 +5,8 @@ from __future__ import annotations
 import fcntl
 import os
 
-from raftbook.node import forked_child
-from raftbook.server.formats import slices
+from raftbook.cluster.node import forked_child
+from raftbook.serving.server.formats import slices
 
 
 def read_by_children(monkeypatch, largest_copy: int = 0) -> list[int]:

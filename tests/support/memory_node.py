@@ -18,17 +18,17 @@ from typing import TYPE_CHECKING
 
 from structlog.testing import capture_logs
 
-from raftbook.config.cluster import ClusterConfig, Config, LimitsConfig, NodeConfig, RaftConfig
+from raftbook.cluster.config.cluster import ClusterConfig, Config, LimitsConfig, NodeConfig, RaftConfig
+from raftbook.cluster.member.lone_writes import DISTRUST_S
+from raftbook.cluster.member.releases import BEFORE_LEVELS
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.service import NodeService, member_settings
+from raftbook.cluster.replication.network.binding import successor_of
+from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
+from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.errors import NotReadyError
-from raftbook.member.lone_writes import DISTRUST_S
-from raftbook.member.releases import BEFORE_LEVELS
-from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.service import NodeService, member_settings
-from raftbook.replication.network.binding import successor_of
-from raftbook.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
-from raftbook.replication.syncobj import use_clock
-from raftbook.simulation.world.disk import SimulatedDisk
 from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.world.disk import SimulatedDisk
 from tests.support.direct_history import DirectHistory
 
 if TYPE_CHECKING:
@@ -360,7 +360,7 @@ class MemoryNode(NodeService):
         if not self._misses_entries:
             super().applied(index)
 
-    # A leader is never in these states, so a test sets them. tests/node shows how a node gets into them.
+    # A leader is never in these states, so a test sets them. tests/cluster/node shows how a node gets into them.
 
     @property
     def stale_since(self) -> int | None:

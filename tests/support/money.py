@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SPOT = {

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

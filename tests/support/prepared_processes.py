@@ -22,9 +22,9 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
-from raftbook.history import process as history_process
-from raftbook.node import history_keeper
-from raftbook.trial.local_cluster import LocalCluster
+from raftbook.cluster.node import history_keeper
+from raftbook.records.history import process as history_process
+from raftbook.trials.processes.local_cluster import LocalCluster
 from tests.support import peer_routes
 
 # Not cli.main itself, which looks at the terminal when it is imported.
@@ -48,7 +48,7 @@ _IMPORTED = [
         "cli.top.command",
         "cli.display.errors",
     ),
-    *("raftbook.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
+    *("raftbook.serving.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
     *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client", __name__),
 ]
 _FIRST_DESCRIPTOR = 3

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from raftbook.config.cluster import SecurityConfig
-from raftbook.process.node_app import server_of
-from raftbook.server.server import BoundedServer
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.serving.process.node_app import server_of
+from raftbook.serving.server.server import BoundedServer
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener
 

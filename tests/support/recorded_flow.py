@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from raftbook.trial.recorded_flow import read_commands
+from raftbook.trials.processes.recorded_flow import read_commands
 from raftbook.vocabulary.commands import AddInstrument, Command
 from raftbook.vocabulary.types import Number
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.offline.views import logged_to_json
+from raftbook.cluster.offline.views import logged_to_json
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import (
     CancelAll,

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from raftbook.config.cluster import BinanceConfig, LimitsConfig
-from raftbook.process.node_app import NodeApp
-from raftbook.server.server import BoundedServer
+from raftbook.cluster.config.cluster import BinanceConfig, LimitsConfig
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.server.server import BoundedServer
 from tests.support.virtual_loop import virtual_loop
 
 if TYPE_CHECKING:

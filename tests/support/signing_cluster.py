@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import SecurityConfig
-from raftbook.process.node_app import NodeApp
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import format_key
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.keyed_venue import ALICES_READER, KEYS
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of

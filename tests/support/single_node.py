@@ -8,7 +8,7 @@ import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from raftbook.config.cluster import (
+from raftbook.cluster.config.cluster import (
     ClusterConfig,
     Config,
     Durability,
@@ -17,9 +17,9 @@ from raftbook.config.cluster import (
     NodeConfig,
     RaftConfig,
 )
-from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.service import NodeService
-from raftbook.replication.network.transport import TcpPeerTransport
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.replication.network.transport import TcpPeerTransport
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve
@@ -17,7 +17,7 @@ from tests.support.server import free_listener, serve
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from raftbook.desk.feeds.delivery import FeedFigures
+    from raftbook.serving.desk.feeds.delivery import FeedFigures
 
 
 class StreamMarket:

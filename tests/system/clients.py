@@ -1,4 +1,4 @@
-"""The clients of a system test: the traders of raftbook/trial, and single commands that the test enters by hand.
+"""The clients of a system test: the traders of raftbook/trials/processes, and commands that the test enters.
 
 All write into one ledger, which `check_against_logs` compares with the nodes' logs.
 """
@@ -14,10 +14,10 @@ from typing import Any, Final, Self
 import httpx
 
 from raftbook.client import RaftbookClient
-from raftbook.json_format import command_from_json, dumps
-from raftbook.trial.doors import Door, HttpDoor
-from raftbook.trial.ledger import Attempt, Ledger, Record, Report
-from raftbook.trial.traders import Trader, plain_orders
+from raftbook.formats.json import command_from_json, dumps
+from raftbook.trials.processes.doors import Door, HttpDoor
+from raftbook.trials.processes.ledger import Attempt, Ledger, Record, Report
+from raftbook.trials.processes.traders import Trader, plain_orders
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 Document = dict[str, Any]

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.config.cluster import LimitsConfig
-from raftbook.config.cluster_file import load_config
-from raftbook.trial.local_cluster import ACME, free_ports
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.trials.processes.local_cluster import ACME, free_ports
 from tests.support import peer_routes
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.tcp_proxy import TcpProxy
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
-    from raftbook.config.cluster import Config, SecurityConfig
+    from raftbook.cluster.config.cluster import Config, SecurityConfig
     from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 
 DEADLINE_S: Final = 60.0

@@ -8,7 +8,7 @@ import httpx
 from msgspec.structs import replace
 
 from raftbook import RaftbookClient
-from raftbook.trial.local_cluster import free_ports
+from raftbook.trials.processes.local_cluster import free_ports
 from tests.system.clients import wait_for
 from tests.system.test_restore import done, open_orders, order, run, wait_for_log
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 from tests.system.clients import Clients
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S

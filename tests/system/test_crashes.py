@@ -51,7 +51,7 @@ async def test_a_follower_the_leader_and_all_nodes_are_killed_or_paused_and_come
 async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
     """No client is left in doubt by it: each attempt is answered for good, or was refused before anything was taken.
 
-    That nobody waits long for an answer meanwhile is tested in virtual time, in tests/replication/test_hand_over.py.
+    tests/cluster/replication/test_hand_over.py shows in virtual time that nobody waits long for an answer.
     """
     cluster = make_cluster()
     await cluster.start_and_elect()

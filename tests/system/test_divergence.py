@@ -6,12 +6,12 @@ import asyncio
 import json
 from pathlib import Path
 
-from raftbook.offline import StoredNode
-from raftbook.process.node import EXIT_HALTED
-from raftbook.replication.journal import REGULAR_COMMAND
-from raftbook.replication.storage.disk import FileDisk
-from raftbook.replication.storage.snapshot_store import SnapshotStore
-from raftbook.replication.storage.write_ahead_log import Identity, inspect
+from raftbook.cluster.offline import StoredNode
+from raftbook.cluster.replication.journal import REGULAR_COMMAND
+from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
+from raftbook.cluster.replication.storage.write_ahead_log import Identity, inspect
+from raftbook.serving.process.node import EXIT_HALTED
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import NewOrder

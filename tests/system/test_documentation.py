@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
 NODES_READY = "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"

@@ -1,6 +1,6 @@
 """A disk hangs in a sync that the node's loop does itself, so the whole node stands still.
 
-How long each step may take is tested in virtual time, in tests/member/test_lone_writes.py.
+How long each step may take is tested in virtual time, in tests/cluster/member/test_lone_writes.py.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftbook.offline import StoredNode
+from raftbook.cluster.offline import StoredNode
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 from tests.system.clients import Clients, new_order

@@ -7,7 +7,7 @@ import fcntl
 import json
 
 from cli.display.errors import ExitCode
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 from tests.system.clients import Clients, wait_for
 from tests.system.pasts import assert_equal, pasts
 from tests.system.raftbook_command import raftbook

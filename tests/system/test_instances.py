@@ -12,7 +12,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 from raftbook.client import RaftbookClient
-from raftbook.json_format import command_to_json
+from raftbook.formats.json import command_to_json
 from tests.support.recorded_flow import INSTRUMENT, read_recorded_flow
 from tests.system.clients import wait_for
 from tests.system.raftbook_command import raftbook

@@ -9,9 +9,9 @@ import msgspec
 
 from cli.display.errors import ExitCode
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import SecurityConfig
-from raftbook.process.node import EXIT_HALTED
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import format_key
+from raftbook.serving.process.node import EXIT_HALTED
 from tests.support.certificates import make_certificates
 from tests.support.sample_orders import order
 from tests.system.clients import Clients, new_order

@@ -7,10 +7,10 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.cluster.offline import StoredNode
 from raftbook.errors import NotHeldError
-from raftbook.json_format import command_to_json
-from raftbook.offline import StoredNode
+from raftbook.formats.json import command_to_json
 from tests.system.clients import Clients
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs

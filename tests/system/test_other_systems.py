@@ -7,7 +7,7 @@ import os
 import subprocess
 from typing import TYPE_CHECKING
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.system.raftbook_command import command_of, environment
 
 if TYPE_CHECKING:

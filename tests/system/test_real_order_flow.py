@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.json_format import command_to_json, dumps, report_to_json
-from raftbook.trial.log_check import OF_OPERATORS
+from raftbook.formats.json import command_to_json, dumps, report_to_json
+from raftbook.trials.processes.log_check import OF_OPERATORS
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from raftbook.client import RaftbookClient
-from raftbook.trial.local_cluster import funded_market
+from raftbook.trials.processes.local_cluster import funded_market
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raftbook import RaftbookClient
-from raftbook.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.config.cluster_file import dumps
+from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster_file import dumps
+from raftbook.cluster.offline import StoredNode
+from raftbook.cluster.offline.backup import verify_backup
 from raftbook.errors import ProblemError
-from raftbook.json_format import command_from_json
-from raftbook.offline import StoredNode
-from raftbook.offline.backup import verify_backup
+from raftbook.formats.json import command_from_json
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import RaiseLevel
+from tests.cluster.offline.written_node import START_TIME, WrittenNode, write_config
 from tests.engine.script_commands import parse_command
-from tests.offline.written_node import START_TIME, WrittenNode, write_config
 from tests.support.certificates import make_certificates
 from tests.support.contracts import CONTRACTS, XETRA, trade
 from tests.system.raftbook_command import raftbook

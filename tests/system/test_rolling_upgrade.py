@@ -9,8 +9,8 @@ from itertools import pairwise
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import LimitsConfig
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.documented_commands import reader, steps_of
 from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook.trial.local_cluster import ACME, free_ports
+from raftbook.trials.processes.local_cluster import ACME, free_ports
 from raftbook.vocabulary.events import EventKind, OrderEvent
 from tests.support.prepared_processes import PreparedProcess
 from tests.system.raftbook_command import environment

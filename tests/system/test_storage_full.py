@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from raftbook.config.cluster import LimitsConfig
+from raftbook.cluster.config.cluster import LimitsConfig
 from tests.support.small_file_system import fill, small_file_system
 from tests.system.clients import POLL_S, Clients, new_order
 from tests.system.raftbook_command import raftbook

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import httpx
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.json_format import command_to_json
-from raftbook.simulation.workload import OrderFlow
+from raftbook.formats.json import command_to_json
+from raftbook.trials.simulation.workload import OrderFlow
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower, TradesFollower
 from tests.support.stream_client import open_stream
 from tests.system.system_cluster import DEADLINE_S

@@ -23,10 +23,10 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.config.cluster_file import dumps
-from raftbook.replication.network.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
-from raftbook.replication.network.messages import (
+from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster_file import dumps
+from raftbook.cluster.replication.network.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
+from raftbook.cluster.replication.network.messages import (
     PROTOCOL_VERSION,
     ClusterNotice,
     Hello,

@@ -7,7 +7,7 @@ import itertools
 from collections import Counter
 
 from raftbook.client import LocalBook, RaftbookClient
-from raftbook.trial.doors import StreamDoor
+from raftbook.trials.processes.doors import StreamDoor
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower
 from tests.system.clients import PATIENT_WAIT_S, Clients, wait_for
 from tests.system.stopped_nodes import check_against_logs

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from raftbook.engine import RaiseLevel, Side
 from raftbook.errors import TapeBreachError, TapeError, UnreadableTapeError
-from raftbook.feed import Feed, MarketChannel
-from raftbook.feed.channels import MARKET_CHANNELS
+from raftbook.records.feed import Feed, MarketChannel
+from raftbook.records.feed.channels import MARKET_CHANNELS
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import Added, Lowered, Sequence, Traded, decode_tape, encode_books

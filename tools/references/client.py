@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 import raftbook.client
 from raftbook.client import documents
 from raftbook.client.arguments import NumberLike, TimeLike
-from raftbook.json_format.fields import expected_of
-from raftbook.json_format.forms import FORMS
+from raftbook.formats.json.fields import expected_of
+from raftbook.formats.json.forms import FORMS
 from raftbook.vocabulary.commands import COMMANDS
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Generates the configuration reference from raftbook/config/cluster.py, and from the commands that it names.
+"""Generates the configuration reference from raftbook/cluster/config/cluster.py, and from the commands that it names.
 
 Each field has its type, default and limits. Its description is the docstring below the field, or the comment above it.
 A comment applies to all fields up to the next empty line.
@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 from msgspec import NODEFAULT, Meta, Struct
 
-from raftbook.config import cluster as config
-from raftbook.config.cluster import Config
-from raftbook.json_format.forms import HAVE_DEFAULTS
+from raftbook.cluster.config import cluster as config
+from raftbook.cluster.config.cluster import Config
+from raftbook.formats.json.forms import HAVE_DEFAULTS
 from raftbook.vocabulary.commands import SetSchedule
 from raftbook.vocabulary.fields import Amount, Word, expected, fields_of
 from raftbook.vocabulary.types import MAX_INTEGER

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
-from raftbook.doors.v1.http.problem_codes import REFUSALS
-from raftbook.process.node_app import NodeApp
+from raftbook.serving.doors.v1.http.problem_codes import REFUSALS
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import Reason
 from tests.support.memory_node import MemoryNode
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 import httpx
 import yaml
 
-from raftbook.node.measurements import Measurements, NodeFigures
-from raftbook.node.status import NodeStatus
-from raftbook.process.node_app import NodeApp
+from raftbook.cluster.node.measurements import Measurements, NodeFigures
+from raftbook.cluster.node.status import NodeStatus
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode
 
 ALERTS_FILE: Final = Path(__file__).resolve().parents[2] / "deploy" / "alerts.yml"

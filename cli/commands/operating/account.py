@@ -53,7 +53,7 @@ def create(
     output: options.Output = None,
 ) -> None:
     """Creates an API key and shows it. It cannot be shown again, since no node stores the secret."""
-    from raftbook.config.toml_tables import format_value
+    from raftbook.cluster.config.toml_tables import format_value
     from raftbook.security.signing import ApiKey, derive_public_key, format_key, secret_as_pem
 
     secret = secrets.token_bytes(SECRET_BYTES)
@@ -100,7 +100,7 @@ app.command("import")(import_)
 def _new_key(name: str, role: str, accounts: str | None, public_key: str) -> CreateKey:
     """The command that creates the key. Raises WrongUsageError if a value is not valid."""
     from raftbook.engine.api_keys import fault_of_accounts
-    from raftbook.json_format import command_from_fields
+    from raftbook.formats.json import command_from_fields
 
     fields: dict[str, object] = {
         "key_id": secrets.token_hex(KEY_ID_BYTES),

@@ -18,10 +18,10 @@ from cli.display.tables import facts, utc_time
 from raftbook.errors import DataFolderError, StorageError
 
 if TYPE_CHECKING:
-    from raftbook.config.cluster import Config
-    from raftbook.maintenance.restore import Backup, Restored
-    from raftbook.offline.backup import Checked
-    from raftbook.offline.stored_node import StoredNode
+    from raftbook.cluster.config.cluster import Config
+    from raftbook.cluster.maintenance.restore import Backup, Restored
+    from raftbook.cluster.offline.backup import Checked
+    from raftbook.cluster.offline.stored_node import StoredNode
 
 app = typer.Typer()
 
@@ -46,10 +46,10 @@ def backup(
     """
     import msgspec
 
-    from raftbook.config.cluster_file import load_config
-    from raftbook.maintenance.inquiries import Progress, ask_for_progress
-    from raftbook.node.garbage_collector import tune_garbage_collector
-    from raftbook.offline.backup import create_backup
+    from raftbook.cluster.config.cluster_file import load_config
+    from raftbook.cluster.maintenance.inquiries import Progress, ask_for_progress
+    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+    from raftbook.cluster.offline.backup import create_backup
 
     loaded = load_config(config, os.environ)
     source = loaded.node_folder(node_id, data_dir)
@@ -121,10 +121,10 @@ def restore(
     The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
     overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
-    from raftbook.config.cluster_file import load_config
-    from raftbook.maintenance.restore import Backup, restore_same_cluster
-    from raftbook.node.garbage_collector import tune_garbage_collector
-    from raftbook.process.node import require_assertions
+    from raftbook.cluster.config.cluster_file import load_config
+    from raftbook.cluster.maintenance.restore import Backup, restore_same_cluster
+    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+    from raftbook.serving.process.node import require_assertions
 
     if same_cluster == practice:
         raise WrongUsageError(
@@ -180,9 +180,9 @@ def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir
     """One node on free loopback ports, without TLS. The limits and the need for keys are those of `live`."""
     from msgspec.structs import replace
 
-    from raftbook.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
-    from raftbook.config.cluster_file import FOUNDING
-    from raftbook.trial.local_cluster import free_ports
+    from raftbook.cluster.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
+    from raftbook.cluster.config.cluster_file import FOUNDING
+    from raftbook.trials.processes.local_cluster import free_ports
 
     live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=())
     addresses = [address for node in source.members.values() for address in (node.peer_address, node.api_address)]
@@ -201,8 +201,8 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
     """Restores the only node of `config`, and writes its configuration."""
     from msgspec.structs import replace
 
-    from raftbook.config.cluster_file import dumps, parse_config
-    from raftbook.maintenance.restore import restore_for_practice
+    from raftbook.cluster.config.cluster_file import dumps, parse_config
+    from raftbook.cluster.maintenance.restore import restore_for_practice
 
     if os.path.lexists(config_file):
         raise DataFolderError(f"{config_file} exists already, so nothing was changed; give another --data-dir")

@@ -202,7 +202,7 @@ def add_node(
     output: options.Output = None,
 ) -> None:
     """Adds a node as an observer: it has the whole book and takes orders, but has no vote. Or changes its addresses."""
-    from raftbook.json_format import command_from_fields
+    from raftbook.formats.json import command_from_fields
 
     def told(report: Json) -> str:
         (node,) = report["events"]

@@ -89,7 +89,7 @@ async def of_schedules(commands: Sequence[Json], client: RaftbookClient) -> str 
 def _uncrosses_at_once(fields: Json, instrument: Json, now_ns: int) -> bool:
     """Whether this `set_schedule` begins with an uncross. See rules 43, 44 and 46 of the engine. Pure."""
     from raftbook.engine.instrument.calendar import Calendar
-    from raftbook.json_format import command_from_fields
+    from raftbook.formats.json import command_from_fields
     from raftbook.time_zones import with_offsets
     from raftbook.vocabulary.records import Schedule
 

@@ -36,7 +36,7 @@ def start(
 
     It stores nothing, so you can run several and use another one when one fails.
     """
-    from raftbook.process.gateway import run
+    from raftbook.serving.process.gateway import run
 
     del output  # A gateway's output is its log, on standard error.
     raise typer.Exit(run(shards, listen, api_key=api_key))

@@ -87,7 +87,7 @@ def add(
 
     With --floor-price, --cap-price and --quote-asset, it is a contract.
     """
-    from raftbook.json_format import command_to_json
+    from raftbook.formats.json import command_to_json
 
     fields = command_to_json(spec)
     for name, value in limits.items():
@@ -326,8 +326,8 @@ def _timetables(symbols: Sequence[str], access: Access, *, is_latest: bool = Tru
 
 def _schedule_in(file: str) -> dict[str, object]:
     """The fields of the schedule in a file."""
-    from raftbook.config.cluster_file import read_text
-    from raftbook.config.schedules import schedule_in_file
+    from raftbook.cluster.config.cluster_file import read_text
+    from raftbook.cluster.config.schedules import schedule_in_file
 
     try:
         return schedule_in_file(read_text(Path(file), file), file)

@@ -22,8 +22,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from cli.display.errors import start_command
-from raftbook.config.cluster import Config, NodeConfig, is_loopback, parse_address
-from raftbook.config.cluster_file import dumps, load_config, parse_config
+from raftbook.basics.listening import ListenAddress
+from raftbook.cluster.config.cluster import Config, NodeConfig, is_loopback, parse_address
+from raftbook.cluster.config.cluster_file import dumps, load_config, parse_config
 from raftbook.errors import (
     AddressInUseError,
     CertificateError,
@@ -34,7 +35,6 @@ from raftbook.errors import (
     StorageFullError,
     UnreachableError,
 )
-from raftbook.listening import ListenAddress
 from raftbook.security import certificates
 from raftbook.security.certificate_files import CertificateFolder, read_certificates
 from raftbook.security.join_tokens import INCOMPLETE, PREFIX, parse_token

@@ -18,9 +18,9 @@ from cli.display.errors import WrongUsageError, start_command, tell
 from cli.display.output import print_result, wants_table
 
 if TYPE_CHECKING:
-    from raftbook.config.cluster import Config
-    from raftbook.maintenance.rejoin import Rejoin
-    from raftbook.node.service import NodeService
+    from raftbook.cluster.config.cluster import Config
+    from raftbook.cluster.maintenance.rejoin import Rejoin
+    from raftbook.cluster.node.service import NodeService
 
 app = typer.Typer(help="Run a node, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True)
 
@@ -62,10 +62,10 @@ def start(
     output: options.Output = None,
 ) -> None:
     """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
-    from raftbook.process.imports import quick_imports
+    from raftbook.serving.process.imports import quick_imports
 
     with quick_imports():
-        from raftbook.process.node import run
+        from raftbook.serving.process.node import run
 
     loaded = _loaded(config)
     own_id = _only_node(loaded) if node_id is None else node_id
@@ -86,7 +86,7 @@ def _only_node(config: Config) -> str:
 
 
 def _loaded(config: str | Path) -> Config:
-    from raftbook.config.cluster_file import load_config
+    from raftbook.cluster.config.cluster_file import load_config
 
     return load_config(config, os.environ)
 
@@ -121,7 +121,7 @@ def join(
     A node sees and can do everything, like an administrator. Participants run `raftbook instance start` instead.
     """
     from cli.commands.operating.joining import NODE_IS_TRUSTED, Wish, first_contact, join_cluster
-    from raftbook.process.node import require_assertions, run
+    from raftbook.serving.process.node import require_assertions, run
 
     require_assertions()
     with first_contact(Access(url, **credentials)) as (access, invitation):
@@ -174,8 +174,8 @@ def rebuild(
     Nothing is deleted. The node runs inside this command until it has caught up, then stops. Without a majority of its
     peers it stops as well, and is rebuilt when you start it while they run.
     """
-    from raftbook.maintenance.repair import count_voters, set_aside
-    from raftbook.process.node import require_assertions
+    from raftbook.cluster.maintenance.repair import count_voters, set_aside
+    from raftbook.serving.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)
@@ -193,8 +193,8 @@ def rebuild(
 
 def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
     """Tells how far the node is. These messages replace its log."""
-    from raftbook.logs import LEVEL_VARIABLE
-    from raftbook.maintenance.rejoin import Rejoin
+    from raftbook.cluster.maintenance.rejoin import Rejoin
+    from raftbook.security.logs import LEVEL_VARIABLE
 
     os.environ.setdefault(LEVEL_VARIABLE, "warning")
     return Rejoin(voters, timeout_s=timeout_s, tell=lambda step: tell(f"{node_id}: {step}"))
@@ -202,7 +202,7 @@ def _way_back(node_id: str, *, voters: int, timeout_s: float) -> Rejoin:
 
 def _rejoin(config: Config, node_id: str, data_dir: Path | None, voters: int, timeout_s: float) -> int | None:
     """Runs the node until it has caught up. Returns the index of its state, or None if it was stopped before."""
-    from raftbook.process.node import run
+    from raftbook.serving.process.node import run
 
     way_back = _way_back(node_id, voters=voters, timeout_s=timeout_s)
     run(config, node_id, data_dir, until=lambda service: way_back.watch(service, time.monotonic()))
@@ -226,8 +226,8 @@ def recover(
     The command is refused while a majority answers. Without --accept-loss, nothing is changed, and you see up to where
     the node has the log.
     """
-    from raftbook.maintenance.repair import vote_alone
-    from raftbook.process.node import require_assertions
+    from raftbook.cluster.maintenance.repair import vote_alone
+    from raftbook.serving.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)

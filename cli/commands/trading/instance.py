@@ -92,8 +92,8 @@ def start(
     voters answers at the start.
     """
     from raftbook.notary.voters import Voters
-    from raftbook.process.instance import run
-    from raftbook.sharding.shards import TIMEOUT_S
+    from raftbook.serving.process.instance import run
+    from raftbook.serving.sharding.shards import TIMEOUT_S
 
     del output  # An instance's output is its log, on standard error.
     trusted = None if voters is None else read_note(voters, Voters.parse)

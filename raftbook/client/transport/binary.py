@@ -8,10 +8,10 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw, Struct
 
-from raftbook.binary_format import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SUBPROTOCOL
 from raftbook.errors import InvalidCommandError
-from raftbook.json_format import command_from_json, report_to_json
-from raftbook.json_format.decimals import Decimals
+from raftbook.formats.binary import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SUBPROTOCOL
+from raftbook.formats.json import command_from_json, report_to_json
+from raftbook.formats.json.decimals import Decimals
 from raftbook.vocabulary import command_bytes, encode_command
 from raftbook.vocabulary.event_bytes import NIL, without_array_head
 from raftbook.vocabulary.execution import execution_of_bytes

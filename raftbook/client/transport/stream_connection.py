@@ -11,14 +11,14 @@ from urllib.parse import urlsplit
 import cbor2
 import msgspec
 
-from raftbook.binary_format import SUBPROTOCOL
-from raftbook.binary_format.requests import encode_request, messages_of
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
 from raftbook.client.transport.binary import AnswerReader, order_bytes, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
+from raftbook.formats.binary import SUBPROTOCOL
+from raftbook.formats.binary.requests import encode_request, messages_of
 from raftbook.security.signing import STREAM_TARGET
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.engine.trading.limits import instrument_of
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from raftbook.sandbox.market.quoting import LEVEL_DOLLARS, SIGN, allowed_quantity
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.records import Instrument

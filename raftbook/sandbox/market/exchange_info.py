@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
+from raftbook.basics.near_names import nearest
 from raftbook.errors import ConfigError, InvalidCommandError
-from raftbook.near_names import nearest
 from raftbook.sandbox.market.markets import like_binance
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import MAX_INTEGER

@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Final, NamedTuple
 
 from raftbook.errors import ConfigError
-from raftbook.json_format import command_from_fields
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.types import MAX_INTEGER, Number

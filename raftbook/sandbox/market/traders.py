@@ -12,7 +12,7 @@ from typing import Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
-from raftbook.json_format import decimal_text
+from raftbook.formats.json import decimal_text
 from raftbook.sandbox.market.markets import Values, deposits_for
 from raftbook.sandbox.market.quoting import SIGN, TRADE_DOLLARS, Quoting, allowed_quantity, pushed, step_towards
 from raftbook.vocabulary.commands import Command, SetFees, Transfer

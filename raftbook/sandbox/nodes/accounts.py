@@ -13,7 +13,7 @@ from starlette.types import Scope
 
 from raftbook.errors import NoQuorumError, RaftbookError
 from raftbook.sandbox.nodes.service import SandboxService
-from raftbook.server.conversation import TRY_AGAIN_LATER, Begin, Socket
+from raftbook.serving.server.conversation import TRY_AGAIN_LATER, Begin, Socket
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
 KEY_HEADER: Final = b"x-mbx-apikey"

@@ -11,18 +11,18 @@ from typing import Final
 import msgspec
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftbook.doors.binance import door as binance
-from raftbook.doors.binance.common.errors import BinanceError, fault_of
-from raftbook.doors.binance.http_api import refusal
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.sandbox.faults import Fault, Visitor
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.nodes import steering
 from raftbook.sandbox.nodes.accounts import KEY_HEADER, OpeningConversation, accounts_of_request, open_accounts
 from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
-from raftbook.server.conversation import GOING_AWAY, Begin, Conversation, Socket, is_handshake
-from raftbook.server.formats.headers import header_of
-from raftbook.server.formats.problems import problem_of, problem_response
+from raftbook.serving.doors.binance import door as binance
+from raftbook.serving.doors.binance.common.errors import BinanceError, fault_of
+from raftbook.serving.doors.binance.http_api import refusal
+from raftbook.serving.server.conversation import GOING_AWAY, Begin, Conversation, Socket, is_handshake
+from raftbook.serving.server.formats.headers import header_of
+from raftbook.serving.server.formats.problems import problem_of, problem_response
 
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RETRY_AFTER_S: Final = 1.0

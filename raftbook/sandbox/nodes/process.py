@@ -12,18 +12,13 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from raftbook.config.cluster import Config
-from raftbook.config.cluster_file import parse_config
-from raftbook.doors.fix.door import FixDoor
+from raftbook.basics.listening import ListenAddress
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.cluster_file import parse_config
+from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import NoQuorumError
-from raftbook.json_format import decimal_text
-from raftbook.json_format.numbers import price_text
-from raftbook.listening import ListenAddress
-from raftbook.logs import configure_logs
-from raftbook.member.storage_folder import StorageFolder
-from raftbook.process.node import halt_on_unhandled, transport_of
-from raftbook.process.node_app import NodeApp, open_fix_door
-from raftbook.process.running import new_event_loop, raise_descriptor_limit
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
 from raftbook.sandbox.market.quoting import units_of
@@ -31,7 +26,12 @@ from raftbook.sandbox.market.traders import TRADERS, Traders
 from raftbook.sandbox.nodes.layer import Layer
 from raftbook.sandbox.nodes.service import WAIT_S, SandboxService
 from raftbook.sandbox.nodes.steering import steering_door
-from raftbook.server.server import BoundedServer
+from raftbook.security.logs import configure_logs
+from raftbook.serving.doors.fix.door import FixDoor
+from raftbook.serving.process.node import halt_on_unhandled, transport_of
+from raftbook.serving.process.node_app import NodeApp, open_fix_door
+from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
+from raftbook.serving.server.server import BoundedServer
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument

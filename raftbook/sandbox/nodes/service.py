@@ -12,15 +12,15 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
 from typing import Final
 
-from raftbook.binary_format.orders import Submission
-from raftbook.config.cluster import Config
-from raftbook.history import process as history_process
-from raftbook.member.storage_folder import StorageFolder
-from raftbook.node.forked_child import KEPT_DESCRIPTOR, fork_child
-from raftbook.node.history_keeper import HistoryKeeper
-from raftbook.node.service import NodeService
-from raftbook.process.node import halt
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
+from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.service import NodeService
+from raftbook.formats.binary.orders import Submission
+from raftbook.records.history import process as history_process
 from raftbook.sandbox.market.markets import Values, deposits_for
+from raftbook.serving.process.node import halt
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Report

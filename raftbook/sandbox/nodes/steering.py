@@ -14,15 +14,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from raftbook.doors.v1.door import Router
 from raftbook.errors import ProblemError
-from raftbook.json_format import dumps
+from raftbook.formats.json import dumps
 from raftbook.sandbox.faults import KINDS, MOST_SECONDS, Fault
 from raftbook.sandbox.link import Link
-from raftbook.server.entrance import Door
-from raftbook.server.formats.bodies import read_body
-from raftbook.server.formats.media_types import JSON
-from raftbook.server.formats.problems import problem_response
+from raftbook.serving.doors.v1.door import Router
+from raftbook.serving.server.entrance import Door
+from raftbook.serving.server.formats.bodies import read_body
+from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.server.formats.problems import problem_response
 
 _Body = TypeVar("_Body")
 

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from raftbook.client import RaftbookClient
-from raftbook.config.cluster import BinanceConfig, LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster import BinanceConfig, LimitsConfig, SecurityConfig
 from raftbook.security.signing import format_key
-from raftbook.trial.local_cluster import LocalCluster
+from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import Number, Role
 from tests.binance.clients.environments import CLIENTS

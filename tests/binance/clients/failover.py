@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from raftbook.config.cluster import BinanceConfig, LimitsConfig
-from raftbook.config.cluster_file import load_config
-from raftbook.json_format.numbers import number_text
+from raftbook.cluster.config.cluster import BinanceConfig, LimitsConfig
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.formats.json.numbers import number_text
 from raftbook.vocabulary.events import OrderEvent, Trade
 from raftbook.vocabulary.types import EventKind
 from tests.binance.clients.environments import CLIENTS

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.binance.clients.environments import CLIENTS
 from tests.system.chaos.capabilities import command_in_namespaces
 

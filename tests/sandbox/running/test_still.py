@@ -9,7 +9,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from raftbook.config.cluster import parse_address
+from raftbook.cluster.config.cluster import parse_address
 from raftbook.errors import ProblemError
 from tests.support.fix_text import stamp, texts_of, wire
 

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.trial.doors import DOORS
+from raftbook.trials.processes.doors import DOORS
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.config.cluster import BinanceConfig, FixConfig, LimitsConfig
+from raftbook.cluster.config.cluster import BinanceConfig, FixConfig, LimitsConfig
+from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.cluster.replication.storage.write_ahead_log import inspect
 from raftbook.errors import RaftbookError
-from raftbook.replication.storage.disk import FileDisk
-from raftbook.replication.storage.write_ahead_log import inspect
-from raftbook.trial.local_cluster import funded_market
+from raftbook.trials.processes.local_cluster import funded_market
 from tests.support import peer_routes
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 from tests.system.chaos.node_exits import Life, judge
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from raftbook.config.cluster import Config
+    from raftbook.cluster.config.cluster import Config
     from tests.system.chaos.capabilities import Capabilities
 
 RESERVE_BYTES: Final = 4 << 20

@@ -12,7 +12,7 @@ import time
 import traceback
 from typing import TYPE_CHECKING
 
-from raftbook.trial.doors import DOORS
+from raftbook.trials.processes.doors import DOORS
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.members import change_voters

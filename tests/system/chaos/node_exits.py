@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from cli.display.errors import ExitCode
-from raftbook.process.node import EXIT_HALTED, EXIT_REFUSED
-from raftbook.process.running import EXIT_DONE
+from raftbook.serving.process.node import EXIT_HALTED, EXIT_REFUSED
+from raftbook.serving.process.running import EXIT_DONE
 
 KILLED: Final = -9
 TERMINATED: Final = -15

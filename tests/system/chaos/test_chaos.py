@@ -14,8 +14,8 @@ import sys
 import msgspec
 import pytest
 
-from raftbook.trial.doors import DOORS
-from raftbook.trial.local_cluster import PROJECT_FOLDER
+from raftbook.trials.processes.doors import DOORS
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.life import live, live_again

@@ -20,9 +20,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftbook.config.cluster import LimitsConfig
-from raftbook.trial.local_cluster import funded_market, run_until_ended
-from raftbook.trial.log_check import reports_of
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.trials.processes.local_cluster import funded_market, run_until_ended
+from raftbook.trials.processes.log_check import reports_of
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import SessionType
 from tests.support.fix_text import has

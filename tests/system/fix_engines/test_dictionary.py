@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree as ET
 
-from raftbook.fix_format import fields
+from raftbook.formats.fix import fields
 from tests.system.fix_engines.installation import DICTIONARY
 
 

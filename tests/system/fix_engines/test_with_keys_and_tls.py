@@ -7,7 +7,7 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from raftbook.config.cluster import SecurityConfig
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of

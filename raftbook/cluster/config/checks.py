@@ -1,0 +1,211 @@
+"""What has to hold between the keys of a configuration: each check raises ConfigError with the place and the cure."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+from typing import Final
+
+from raftbook.cluster.config.cluster import (
+    Address,
+    Config,
+    LimitsConfig,
+    NodeConfig,
+    RaftConfig,
+    SecurityConfig,
+    parse_address,
+)
+from raftbook.cluster.config.toml_tables import Table, shortened
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.trading.limits import instrument_of
+from raftbook.errors import ConfigError
+from raftbook.security.certificates import HOST_NAME_PATTERN
+from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run
+from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
+from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
+
+TLS_FILES: Final = {"ca_file": "certs/ca.pem", "certificate_file": "certs/{id}.pem", "key_file": "certs/{id}.key"}
+"""The keys of the files that `raftbook certs` creates, and where it puts them."""
+PATH_KEYS: Final = (*TLS_FILES, "ca_key_file", "hmac_master_file")
+
+MAX_NODES: Final = 9
+"""Each node more is one more disk and link to wait for; nine survive the loss of any four."""
+
+
+def check_limits(limits: LimitsConfig, table: Table) -> None:
+    # A request that could never be taken whole would be told to try again for ever, and one that is larger than what
+    # is kept would find its first reports forgotten.
+    for smaller, larger in (
+        ("max_commands_per_request", "reports_kept"),
+        ("max_commands_per_request", "account_max_items"),
+        ("account_max_items", "intake_max_items"),
+        ("max_body_bytes", "intake_max_bytes"),
+        ("max_body_bytes", "max_held_body_bytes_per_address"),
+        ("max_held_body_bytes_per_address", "max_held_body_bytes"),
+    ):
+        value, bound = getattr(limits, smaller), getattr(limits, larger)
+        if value > bound:
+            raise ConfigError(
+                f"{table.where(smaller)}: {value} is more than {larger}, which is {bound}; lower {smaller} "
+                f"or raise {larger}"
+            )
+
+
+def check_raft(raft: RaftConfig, table: Table) -> None:
+    # Two lost heartbeats must not start an election, and a leader that is alone must not step down before the
+    # others have had the time to elect another.
+    for key, times, smaller in (
+        ("election_timeout_min_s", 3, "heartbeat_s"),
+        ("election_timeout_max_s", 1, "election_timeout_min_s"),
+        ("fallback_timeout_s", 1, "election_timeout_max_s"),
+    ):
+        value, bound = getattr(raft, key), times * getattr(raft, smaller)
+        if value <= bound:
+            words = f"{times} times {smaller}" if times > 1 else smaller
+            raise ConfigError(f"{table.where(key)}: {value} must be greater than {words}; raise it above {bound:g}")
+
+
+def check_security(security: SecurityConfig, table: Table, node_count: int) -> None:
+    _check_proxies(security, table)
+    missing = [key for key in TLS_FILES if getattr(security, key) is None]
+    has_some = len(missing) < len(TLS_FILES) or security.ca_key_file is not None
+    if missing and (has_some or security.require_client_certificates):
+        why = "TLS needs all three files" if has_some else "client certificates need TLS"
+        raise ConfigError(
+            f"{table.where(missing[0])}: missing; {why}. Create the files with `raftbook certs init` and "
+            f'`raftbook certs node ID`, then write {missing[0]} = "{TLS_FILES[missing[0]]}"'
+        )
+    for key in ("certificate_file", "key_file"):
+        path = getattr(security, key)
+        if path is not None and "{id}" not in path and node_count > 1 and key not in table.variables:
+            raise ConfigError(
+                f"{table.where(key)}: {shortened(path)} is the same file for all {node_count} nodes; write "
+                f'{{id}} in place of the node\'s id: {key} = "{TLS_FILES[key]}"'
+            )
+
+
+def _check_proxies(security: SecurityConfig, table: Table) -> None:
+    for proxy in security.trusted_proxies:
+        try:
+            network = ipaddress.ip_network(proxy)
+        except ValueError as error:
+            raise ConfigError(
+                f"{table.where('trusted_proxies')}: {shortened(proxy)} is not an IP address or network "
+                f'({error}); write for example ["10.0.0.7", "10.1.0.0/24"]'
+            ) from error
+        if network.prefixlen == 0:
+            raise ConfigError(
+                f"{table.where('trusted_proxies')}: {proxy} includes every address, so any client could "
+                "pretend to be another one; list only the addresses of your proxies"
+            )
+
+
+def check_nodes(nodes: Sequence[tuple[NodeConfig, Table]], security: SecurityConfig, file: str) -> None:
+    if not nodes:
+        raise ConfigError(f"{file}: there are no nodes; add a [[nodes]] table with id, peer_address and api_address")
+    founder_count = sum(not node.joins for node, _ in nodes)
+    if founder_count > MAX_NODES:
+        raise ConfigError(
+            f"{file}: there are {founder_count} nodes, but at most {MAX_NODES} are supported; remove some"
+        )
+    if founder_count == 0:
+        raise ConfigError(
+            f"{file}: every node has joins = true, so there is no cluster to join; add the [[nodes]] table of a node "
+            "that belongs to the cluster, without joins"
+        )
+    taken: dict[Address, str] = {}
+    for number, (node, table) in enumerate(nodes):
+        if any(node.id == other.id for other, _ in nodes[:number]):
+            raise ConfigError(f"{table.where('id')}: {node.id!r} is used more than once; give each its own id")
+        for key in ("peer_address", "api_address", "fix_address"):
+            if (text := getattr(node, key)) is None:
+                continue
+            address = _checked_address(text, security, table.where(key))
+            if address in taken:
+                raise ConfigError(f"{table.where(key)}: {text} is also the {taken[address]}; give each its own port")
+            taken[address] = f"{key} of node {node.id}"
+
+
+def _checked_address(text: str, security: SecurityConfig, where: str) -> Address:
+    """`text` as an address in a form in which equal ones compare equal."""
+    try:
+        address = parse_address(text)
+    except ConfigError as error:
+        raise ConfigError(f'{where}: {error}; write for example "127.0.0.1:7101"') from error
+    if address.host == "localhost":
+        return Address("127.0.0.1", address.port)
+    try:
+        ip = ipaddress.ip_address(address.host)
+    except ValueError:
+        ip = None
+    if ip is not None and ip.is_loopback:
+        return Address(str(ip), address.port)
+    if not (security.has_tls and security.require_keys):
+        files = "ca_file, certificate_file and key_file (created by `raftbook certs init` and `raftbook certs node ID`)"
+        conditions = ((files, security.has_tls), ("require_keys = true", security.require_keys))
+        lacking = " and ".join(words for words, is_met in conditions if not is_met)
+        raise ConfigError(
+            f"{where}: {shortened(address.host)} is not a loopback address; to listen on a network, a node "
+            f'needs TLS and keys: add {lacking} to [security], or write "127.0.0.1:{address.port}"'
+        )
+    if ip is not None and (ip.is_unspecified or ip.is_multicast):
+        raise ConfigError(
+            f"{where}: {address.host} is not the address of one machine, so nobody can connect to it; write "
+            "the address or host name at which the others reach this machine"
+        )
+    if ip is None and not (HOST_NAME_PATTERN.fullmatch(address.host) and ADDRESS_PATTERN.fullmatch(text)):
+        raise ConfigError(
+            f"{where}: {shortened(address.host)} is not a valid host name; write one such as n1.example.com"
+        )
+    return Address(str(ip) if ip is not None else address.host.lower(), address.port)
+
+
+def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
+    """Executes the founding commands in an exchange of its own, and reports what it refuses."""
+    commands = tuple(command for command, _ in founding)
+    # At the end of time: when the cluster begins, a `not_after` may have passed.
+    entry = Entry(MAX_INTEGER, (Run("configuration", 1, commands),))
+    executions = Exchange(feature_level=NEWEST_LEVEL).apply(1, entry)
+    assets: set[str] = set()
+    for execution, (command, table) in zip(executions, founding, strict=True):
+        if isinstance(command, AddAsset):
+            if command.asset in assets:  # The exchange would take the second one for a correction.
+                raise ConfigError(f"{table.file}: {table.header} asset exists; correct it there")
+            assets.add(command.asset)
+        refusal = execution.events[-1]
+        if isinstance(refusal, Rejection):
+            why = refusal.detail or refusal.reason.value.replace("_", " ")
+            raise ConfigError(f"{table.file}: {table.header} {why}; correct it there")
+
+
+def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[str]]:
+    """For `instruments` and `schedules`, the symbols whose tables differ from what the exchange has, if any."""
+
+    def schedule_of(symbol: str) -> Schedule:
+        found = exchange.schedule(symbol) if symbol in exchange.instruments else None
+        return (found or NO_SCHEDULE)._replace(offsets=None)
+
+    configured = {one.symbol: Schedule._make(one[1:-1]) for one in config.schedules}
+    found = {
+        "instruments": [
+            one.symbol for one in config.instruments if instrument_of(one) != exchange.instruments.get(one.symbol)
+        ],
+        "schedules": [
+            one.symbol
+            for one in config.instruments
+            if configured.get(one.symbol, NO_SCHEDULE) != schedule_of(one.symbol)
+        ],
+    }
+    return {name: symbols for name, symbols in found.items() if symbols}
+
+
+def check_founding_admin(config: Config, node_id: str) -> None:
+    """Before a founder starts: where keys are required, somebody must have one with which to make the others."""
+    founds = not config.node(node_id).joins and config.cluster.id is None
+    if founds and config.security.require_keys and not any(key.role is Role.ADMIN for key in config.keys):
+        raise ConfigError(
+            "[security] require_keys is true, but no [[keys]] table has the role admin, so nobody could "
+            "create keys; create one with `raftbook account create NAME --role admin --offline`, and add the "
+            "table that it prints to the configuration of every node"
+        )

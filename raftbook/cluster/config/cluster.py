@@ -1,0 +1,429 @@
+"""The types of a cluster's configuration. cluster_file.py reads it, and checks.py checks it.
+
+Each field declares its own limits, and an example if an error message needs one. checks.py has the rules between
+several fields. Code that gets a Config can rely on all of them.
+
+tools/references/configuration.py generates the configuration reference from the docstrings and comments below.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import time
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Final, NamedTuple
+
+from msgspec import Meta, Struct
+
+from raftbook.cluster.config.toml_tables import shortened
+from raftbook.cluster.replication.network.messages import CLUSTER_ID_PATTERN
+from raftbook.errors import ConfigError
+from raftbook.security.tls import TlsFiles
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import (
+    AddAsset,
+    AddInstrument,
+    AddNode,
+    Command,
+    CreateKey,
+    Deposit,
+    SetSchedule,
+)
+
+ORIGIN_PATTERN: Final = (
+    r"^(?!http://[^/]*:80\Z|https://[^/]*:443\Z)https?://([a-z0-9.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?\Z"
+)
+"""The origin of a page as browsers write it in the header Origin: without the default port of the scheme."""
+
+DEFAULT_KEY_REQUESTS_PER_S: Final = 5_000
+DEFAULT_ADDRESS_REQUESTS_PER_S: Final = 10_000
+
+
+class Durability(StrEnum):
+    """When a node confirms a log entry."""
+
+    FSYNC = "fsync"
+    """When the entry is on its disk. The entry survives a power failure."""
+    OS = "os"
+    """When its operating system has the entry. The entry survives a killed process, but not a power failure."""
+
+
+class Address(NamedTuple):
+    host: str
+    port: int
+
+
+class ClusterConfig(Struct, frozen=True, kw_only=True):
+    """`data_dir` is relative to the folder in which you start the node. Each node uses a subfolder with its id.
+
+    A cluster gets a random `id` when it is founded, and `raftbook cluster status` shows it. Write it here then: a node
+    with an `id` belongs to that cluster alone, and never founds a new one, even if its folder is empty.
+    """
+
+    name: Annotated[
+        str,
+        Meta(
+            pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}\Z",
+            description="1 to 64 of A-Z a-z 0-9 . _ -, starting with a letter or digit",
+            examples=["local-3"],
+        ),
+    ]
+    data_dir: Annotated[str, Meta(min_length=1, max_length=1024)] = "data"
+    durability: Durability = Durability.FSYNC
+    id: Annotated[
+        Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)] | None,
+        Meta(description="32 hexadecimal digits in lower case", examples=["5f1c0a9e7b3d4c268e90a1b2c3d4e5f6"]),
+    ] = None
+
+
+class NodeConfig(Struct, frozen=True, kw_only=True):
+    """The nodes that found a cluster, and those that join it. Afterwards the cluster keeps the list of its nodes.
+
+    Addresses are HOST:PORT. The other nodes connect to `peer_address`, and clients to `api_address`.
+    """
+
+    id: Annotated[
+        str,
+        Meta(
+            pattern=r"^[a-z0-9][a-z0-9-]{0,31}\Z",
+            description="1 to 32 of a-z 0-9 -, starting with a letter or digit",
+            examples=["n1"],
+        ),
+    ]
+    peer_address: Annotated[str, Meta(examples=["127.0.0.1:7101"])]
+    api_address: Annotated[str, Meta(examples=["127.0.0.1:8101"])]
+    fix_address: Annotated[str | None, Meta(description="HOST:PORT", examples=["127.0.0.1:9101"])] = None
+    """Where FIX clients connect, if `[fix]` is enabled. It has the same TLS and certificates as `api_address`."""
+    joins: bool = False
+    """With `true`, the node joins a running cluster. It waits until it is added, and never founds one."""
+
+    @property
+    def peer(self) -> Address:
+        return parse_address(self.peer_address)
+
+    @property
+    def api(self) -> Address:
+        return parse_address(self.api_address)
+
+    @property
+    def client_hosts(self) -> list[str]:
+        """The hosts at which clients reach it."""
+        return [parse_address(text).host for text in (self.api_address, self.fix_address) if text is not None]
+
+    def to_command(self) -> AddNode:
+        """The node as a founder of its cluster, with a vote."""
+        return AddNode(self.id, self.peer_address, self.api_address, is_voter=True)
+
+
+class LimitsConfig(Struct, frozen=True, kw_only=True):
+    """Limits on everything that could grow, and what happens when each is reached."""
+
+    # The size of one request. A larger body is refused with 413, and more commands with 400. None of them is executed.
+    max_body_bytes: Annotated[int, Meta(ge=1024, le=1 << 28)] = 4 << 20
+    max_commands_per_request: Annotated[int, Meta(ge=1, le=1_000_000)] = 10_000
+
+    # The memory for bodies of unanswered requests and for incomplete WebSocket messages: for all clients together, and
+    # for each address. Beyond either limit, a request is refused (`busy`, 429) and its connection is closed; a
+    # WebSocket is closed with code 1013.
+    max_held_body_bytes: Annotated[int, Meta(ge=1024, le=1 << 36)] = 256 << 20
+    max_held_body_bytes_per_address: Annotated[int, Meta(ge=1024, le=1 << 36)] = 128 << 20
+
+    # Requests per second, for each key and for each address. A client may send one second's worth at once. Each command
+    # counts as a request, also in `POST /v1/commands` and over WebSocket. So does each order of a list.
+    # Beyond the limit, the answer is `rate_limited` (429). 0 means no limit. If these keys are missing, a cluster on
+    # loopback addresses has no limit, and any other has DEFAULT_KEY_REQUESTS_PER_S per key and
+    # DEFAULT_ADDRESS_REQUESTS_PER_S per address.
+    key_requests_per_s: Annotated[
+        Annotated[int, Meta(ge=0, le=10_000_000)] | None, Meta(description="a whole number", examples=[1_000])
+    ] = None
+    address_requests_per_s: Annotated[
+        Annotated[int, Meta(ge=0, le=10_000_000)] | None, Meta(description="a whole number", examples=[1_000])
+    ] = None
+
+    # Connections of clients: in total, and for each address. More are refused with 503. A node also refuses them when
+    # it needs the remaining file descriptors itself. One address is an IPv4 address or an IPv6 /56 network.
+    max_connections: Annotated[int, Meta(ge=1, le=1_000_000)] = 10_000
+    max_connections_per_address: Annotated[int, Meta(ge=1, le=1_000_000)] = 2_000
+
+    # A client that sends its request too slowly gets 408, and one with a larger header gets 431. Then the connection is
+    # closed. These times do not apply to open WebSockets, which have to answer pings. Clients should close idle
+    # connections before `keep_alive_timeout_s` (httpx does so after 5 s), or a request may reach a closed connection.
+    max_header_bytes: Annotated[int, Meta(ge=1024, le=1 << 20)] = 32 << 10
+    tls_handshake_timeout_s: Annotated[float, Meta(ge=0.1, le=600)] = 5.0
+    header_timeout_s: Annotated[float, Meta(ge=0.1, le=600)] = 10.0
+    body_timeout_s: Annotated[float, Meta(ge=0.1, le=3600)] = 30.0
+    keep_alive_timeout_s: Annotated[float, Meta(ge=0.1, le=3600)] = 75.0
+    write_timeout_s: Annotated[float, Meta(ge=0.1, le=3600)] = 30.0
+
+    # Commands that wait on one node for their place in the log: their number, their bytes, and their number for one
+    # account. Beyond any of these limits, the answer is `busy` (429).
+    intake_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 200_000
+    intake_max_bytes: Annotated[int, Meta(ge=1024, le=1 << 36)] = 64 << 20
+    account_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 50_000
+
+    # How many bytes of commands the leader puts into one log entry, and how many entries it sends before the first of
+    # them is confirmed. An entry goes to the followers in one message of at most 8 MiB.
+    max_entry_bytes: Annotated[int, Meta(ge=4096, le=4 << 20)] = 256 << 10
+    max_in_flight_entries: Annotated[int, Meta(ge=1, le=1024)] = 8
+
+    # How many reports of executed commands a node keeps. For older ones, the answer is `not_held` (404).
+    reports_kept: Annotated[int, Meta(ge=1, le=100_000_000)] = 50_000
+
+    # If less than this is free on its file system, a node takes no commands (`storage_full`, 507), but still answers
+    # reads. Up to 64 MiB of it are in the file `reserve`, for what the node must write even then.
+    storage_reserve_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 40)] = 256 << 20
+
+    # A node writes a snapshot every `snapshot_entries` log entries. It keeps `log_retain_entries` entries from before
+    # the snapshot, so that a node that was away for a short time can catch up without a snapshot.
+    snapshot_entries: Annotated[int, Meta(ge=1, le=1 << 40)] = 20_000
+    log_retain_entries: Annotated[int, Meta(ge=0, le=1 << 40)] = 10_000
+
+    # How many of the latest events a node can send again to a subscriber that has missed some. A subscriber that has
+    # missed more gets a snapshot.
+    feed_events_kept: Annotated[int, Meta(ge=1, le=100_000_000)] = 65_536
+
+    # How much may wait for a subscriber that does not read. Beyond it, the connection is closed with code 4008, so that
+    # other clients are not affected. The client can connect again and continue where it stopped.
+    subscriber_backlog_bytes: Annotated[int, Meta(ge=4096, le=1 << 30)] = 4 << 20
+
+    # For each WebSocket connection: its subscriptions, and its commands without an answer. More are refused with
+    # `too_many_subscriptions` or `busy`, and the connection stays open.
+    max_subscriptions_per_connection: Annotated[int, Meta(ge=1, le=100_000)] = 64
+    max_outstanding_per_connection: Annotated[int, Meta(ge=1, le=1_000_000)] = 1_000
+
+
+class HistoryConfig(Struct, frozen=True, kw_only=True):
+    """How much of the past each node keeps: trades, ended orders, transfers and candles.
+
+    Beyond either limit, the oldest is removed. A trade and the orders that it ends take about 150 bytes.
+    """
+
+    max_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 50)] = 16 << 30
+
+    # 0 keeps everything that has room.
+    keep_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
+
+
+class RankingConfig(Struct, frozen=True, kw_only=True):
+    """The [ranking](../group.md#the-ranking) shows the value and the profit of every account.
+
+    With `enabled`, every key may read it. Otherwise only admin keys may. A cluster without keys shows it to all.
+    """
+
+    enabled: bool = False
+
+
+class BinanceConfig(Struct, frozen=True, kw_only=True):
+    """An API for trading programs that were written for Binance's spot exchange, on the nodes' `api_address`.
+
+    Its market data needs no key, even if `require_keys` is set.
+    """
+
+    enabled: bool = False
+    # As at Binance: a client order id is free again when its order has ended, equal orders without an id are two
+    # orders, and a stop that would trigger at once is refused. An order that is sent again can then be entered twice.
+    # It needs feature level 4.
+    strict: bool = False
+
+
+class FixConfig(Struct, frozen=True, kw_only=True):
+    """A FIX 4.4 acceptor, on each node that has a `fix_address`."""
+
+    enabled: bool = False
+    comp_id: Annotated[str, Meta(pattern=r"^[A-Za-z0-9._-]{1,32}\Z", description="1 to 32 of A-Z a-z 0-9 . _ -")] = (
+        "RAFTBOOK"
+    )
+    """The TargetCompID for trading. Drop copies add `-DC`, and market data `-MD`. It must be the same on all nodes."""
+    max_resent_age_s: Annotated[float, Meta(ge=0, le=86_400)] = 30.0
+    """A resent order or replace is refused with `submission_expired` if it was first sent longer ago than this."""
+
+
+class RaftConfig(Struct, frozen=True, kw_only=True):
+    """The times for electing a leader, in seconds.
+
+    The leader sends a heartbeat every `heartbeat_s`. A follower that hears nothing from the leader for a random time
+    between `election_timeout_min_s` and `election_timeout_max_s` starts an election. A leader that hears nothing from a
+    majority for `fallback_timeout_s` steps down.
+
+    A node with an empty folder listens for `founding_wait_s` before it founds a cluster. If it has only lost its disk,
+    the other nodes find it in that time. Lower it only for clusters that you throw away.
+    """
+
+    heartbeat_s: Annotated[float, Meta(ge=0.005, le=10)] = 0.05
+    election_timeout_min_s: Annotated[float, Meta(ge=0.02, le=60)] = 0.4
+    election_timeout_max_s: Annotated[float, Meta(ge=0.02, le=120)] = 0.8
+    fallback_timeout_s: Annotated[float, Meta(ge=0.02, le=300)] = 1.5
+    founding_wait_s: Annotated[float, Meta(ge=0, le=600)] = 2.0
+
+
+class SecurityConfig(Struct, frozen=True, kw_only=True):
+    """TLS, API keys, and what to accept from proxies and browsers.
+
+    `{id}` in a path stands for the id of the node. Paths are relative to the folder of the configuration file. In
+    environment variables, and in configurations that come with raftbook, they are relative to the folder in which you
+    start the node.
+    """
+
+    # The PEM files that `raftbook certs` creates. With all three, the nodes use TLS for each other and for clients.
+    # Without them, nodes listen only on loopback addresses.
+    ca_file: Annotated[str | None, Meta(description="a path", examples=["certs/ca.pem"])] = None
+    certificate_file: Annotated[str | None, Meta(description="a path", examples=["certs/{id}.pem"])] = None
+    key_file: Annotated[str | None, Meta(description="a path", examples=["certs/{id}.key"])] = None
+
+    # The private key of the CA. A node that has it creates the certificates of nodes that join the cluster. Whoever can
+    # read this file can create them too, and so take part in the cluster.
+    ca_key_file: Annotated[str | None, Meta(description="a path", examples=["certs/ca.key"])] = None
+
+    # Whether clients need a certificate that the CA has signed, and whether they need an API key.
+    require_client_certificates: bool = False
+    require_keys: bool = False
+
+    # A node that requires one of the two keeps out nodes that do not. With `true`, it lets them in. Set it only while
+    # you [change them node by node](../operating/security.md#settings-that-all-nodes-share).
+    allow_weaker_nodes: bool = False
+
+    # A master secret, with which trading programs for Binance can sign with HMAC-SHA256. All nodes need the same file.
+    # `openssl rand -hex 32` creates one. Whoever can read it can sign for all accounts.
+    hmac_master_file: Annotated[str | None, Meta(description="a path", examples=["certs/hmac.key"])] = None
+
+    # Reverse proxies that are allowed to name the client's address in X-Forwarded-For. `[limits]` and the log then
+    # apply to that address. The header is ignored if it comes from anyone else.
+    trusted_proxies: Annotated[
+        tuple[str, ...], Meta(description="a list of IP addresses and networks", examples=[["10.0.0.7", "10.1.0.0/24"]])
+    ] = ()
+
+    # Web origins whose pages may call the nodes, in addition to the nodes' own pages. If the trading page is behind a
+    # reverse proxy, add its public address.
+    allowed_origins: Annotated[
+        tuple[Annotated[str, Meta(pattern=ORIGIN_PATTERN)], ...],
+        Meta(
+            description="a list of SCHEME://HOST or SCHEME://HOST:PORT, in lower case and as browsers show them",
+            examples=[["https://exchange.example.com"]],
+        ),
+    ] = ()
+
+    @property
+    def has_tls(self) -> bool:
+        return self.ca_file is not None
+
+    def tls_files(self, node_id: str) -> TlsFiles | None:
+        """The files of that node, or None without TLS."""
+        if self.ca_file is None or self.certificate_file is None or self.key_file is None:
+            return None
+        return TlsFiles(
+            *(Path(path.replace("{id}", node_id)) for path in (self.ca_file, self.certificate_file, self.key_file))
+        )
+
+
+class Config(Struct, frozen=True, kw_only=True):
+    cluster: ClusterConfig
+    nodes: tuple[NodeConfig, ...]
+    assets: tuple[AddAsset, ...] = ()
+    """The assets of a new cluster: what accounts can have. To add one later, use `raftbook asset add`.
+
+    `decimals` cannot change once the asset is in use. Prices times quantities must fit it exactly: with a tick size of
+    0.01 and a lot size of 0.001, the asset that is paid needs at least 5.
+    """
+    instruments: tuple[AddInstrument, ...] = ()
+    """The instruments of a new cluster. To add one later, use `raftbook instrument add`.
+
+    The keys from `min_quantity` on are optional rules. [Order semantics](../order-semantics.md) explains them. With
+    `base_asset` (what is traded) and `quote_asset` (what is paid), orders are backed by [money](../money.md). With
+    `floor_price`, `cap_price` and `quote_asset`, it is a [contract](../contracts.md).
+    """
+    schedules: tuple[SetSchedule, ...] = ()
+    """The [schedules](../schedules.md) of a new cluster. To change one later, use `raftbook instrument schedule`.
+
+    Holidays, `at` and `end_time` can be dates, times and date-times of TOML. `end_time` needs its offset. If it has
+    passed when the cluster is founded, the instruments end at once.
+    """
+    deposits: tuple[Deposit, ...] = ()
+    """What accounts have when the cluster is new. To deposit more later, use `raftbook deposit`."""
+    keys: tuple[CreateKey, ...] = ()
+    """The API keys of a new cluster. To add one later, use `raftbook account create`.
+
+    `raftbook account create NAME --role admin --offline` creates a key and prints this table for it. The table holds
+    only the public half of the key. `accounts = ["*"]` means all accounts.
+    """
+    limits: LimitsConfig = LimitsConfig()
+    history: HistoryConfig = HistoryConfig()
+    ranking: RankingConfig = RankingConfig()
+    binance: BinanceConfig = BinanceConfig()
+    fix: FixConfig = FixConfig()
+    raft: RaftConfig = RaftConfig()
+    security: SecurityConfig = SecurityConfig()
+
+    def node(self, node_id: str) -> NodeConfig:
+        """The node with that id. Raises a ConfigError that lists the known ids."""
+        for node in self.nodes:
+            if node.id == node_id:
+                return node
+        known = ", ".join(node.id for node in self.nodes)
+        raise ConfigError(f"cluster {self.cluster.name} has no node {shortened(node_id)}; its nodes are {known}")
+
+    @property
+    def founders(self) -> tuple[NodeConfig, ...]:
+        """The nodes that found the cluster."""
+        return tuple(node for node in self.nodes if not node.joins)
+
+    @property
+    def founding_commands(self) -> tuple[Command, ...]:
+        """What the log of a new cluster begins with, after its nodes."""
+        return self.founding_commands_at(time.time_ns())
+
+    def founding_commands_at(self, now_ns: int) -> tuple[Command, ...]:
+        """The schedules get the offsets of their time zones from `now_ns` on."""
+        schedules = [with_offsets(one, now_ns) for one in self.schedules]
+        return (*self.assets, *self.instruments, *schedules, *self.deposits, *self.keys)
+
+    @property
+    def key_requests_per_s(self) -> int:
+        """0 means no limit."""
+        return self._limit(self.limits.key_requests_per_s, DEFAULT_KEY_REQUESTS_PER_S)
+
+    @property
+    def address_requests_per_s(self) -> int:
+        """0 means no limit."""
+        return self._limit(self.limits.address_requests_per_s, DEFAULT_ADDRESS_REQUESTS_PER_S)
+
+    def _limit(self, configured: int | None, default: int) -> int:
+        if configured is not None:
+            return configured
+        return 0 if all(is_loopback(host) for node in self.nodes for host in node.client_hosts) else default
+
+    def url(self, node_id: str) -> str:
+        """The URL of that node for clients."""
+        return f"{'https' if self.security.has_tls else 'http'}://{self.node(node_id).api_address}"
+
+    def fix_address(self, node_id: str) -> Address | None:
+        """Where that node accepts FIX clients, or None if it does not."""
+        text = self.node(node_id).fix_address
+        return parse_address(text) if self.fix.enabled and text is not None else None
+
+    def node_folder(self, node_id: str, data_dir: str | Path | None = None) -> Path:
+        """The folder of that node's files. `data_dir` overrides the configured one."""
+        return Path(data_dir if data_dir is not None else self.cluster.data_dir) / self.node(node_id).id
+
+
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach `host`. Of all names, only localhost counts."""
+    if host == "localhost":
+        return True
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def parse_address(text: str) -> Address:
+    """Splits HOST:PORT. An IPv6 host is in brackets: "[::1]:7101". Raises ConfigError if the text is not valid."""
+    host, _, port_text = text.rpartition(":")
+    bracketed = host.startswith("[") and host.endswith("]")
+    host = host[1:-1] if bracketed else host
+    port = int(port_text) if re.fullmatch(r"[0-9]{1,5}", port_text, re.ASCII) else 0
+    # An address with a zone ("::1%eth0") can belong to another machine.
+    if not host or "%" in host or bracketed != (":" in host) or not 1 <= port <= 65535:
+        raise ConfigError(f"{shortened(text)} is not HOST:PORT with a port from 1 to 65535")
+    return Address(host, port)

@@ -1,0 +1,186 @@
+"""The file that every node of a cluster reads: TOML, and variables that win over it.
+
+    config = load_config("local-3", os.environ)        # a path, or the name of a configuration that is shipped
+    config.node("n1").api_address
+
+The values are checked here, all of them and once. Every fault is a ConfigError of one sentence: which file (or
+variable), which key, what is wrong with it, and what to write.
+
+A key of the tables that occur once may also be set as RAFTBOOK_<TABLE>_<KEY>: RAFTBOOK_CLUSTER_DURABILITY,
+RAFTBOOK_LIMITS_MAX_BODY_BYTES, RAFTBOOK_RAFT_HEARTBEAT_S.
+"""
+
+from __future__ import annotations
+
+import importlib.resources
+import re
+from collections.abc import Iterator, Mapping
+from importlib.resources.abc import Traversable
+from itertools import chain
+from pathlib import Path
+from typing import Any, Final, get_type_hints
+
+import msgspec
+from msgspec import Struct
+
+from raftbook.cluster.config.checks import (
+    PATH_KEYS,
+    check_founding,
+    check_limits,
+    check_nodes,
+    check_raft,
+    check_security,
+)
+from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig
+from raftbook.cluster.config.schedules import schedules_of
+from raftbook.cluster.config.toml_tables import Document, Table, format_value, nearest, parse_document, variable_name
+from raftbook.errors import ConfigError, InvalidCommandError
+from raftbook.formats.json import command_from_fields, command_to_json
+from raftbook.vocabulary.commands import Command, SetSchedule
+
+MAX_FILE_BYTES: Final = 1 << 20
+
+_SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
+_OPS: Final = {"assets": "add_asset", "instruments": "add_instrument", "deposits": "deposit", "keys": "create_key"}
+"""Lists of tables that become commands: the `op` of each in JSON, which has the same fields."""
+FOUNDING: Final = ("assets", "instruments", "schedules", "deposits", "keys")
+"""The lists of tables that only a new cluster uses."""
+
+_LISTS: Final = ("nodes", *FOUNDING)
+"""Tables that occur several times."""
+_SINGLE: Final[Mapping[str, type[Struct]]] = {
+    name: kind for name, kind in get_type_hints(Config).items() if name not in _LISTS
+}
+
+
+def load_config(path_or_name: str | Path, environ: Mapping[str, str]) -> Config:
+    """The configuration in that file, or the shipped one of that name ("local-3"); `environ` is the environment."""
+    text, folder = read_named(path_or_name, shipped_configs(), kind="configuration")
+    return parse_config(text, file=str(path_or_name), environ=environ, folder=folder)
+
+
+def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, kind: str) -> tuple[str, Path]:
+    """The text of that file, or of the shipped one of that name; and the folder to which its paths are relative."""
+    file = str(path_or_name)
+    if Path(path_or_name).is_file() or not _SHIPPED_NAME.fullmatch(file):
+        return read_text(Path(path_or_name), file), Path(path_or_name).parent
+    if file not in shipped:
+        raise ConfigError(
+            f"there is no {kind} {file!r}; give the path of a TOML file or the name of a built-in one "
+            f"({', '.join(shipped)})"
+        )
+    return read_text(shipped[file], file), Path()
+
+
+def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Path = Path()) -> Config:
+    """The configuration that `text` (TOML) and `environ` give; `file` is what error messages call the text.
+
+    The paths in it are relative to `folder`.
+    """
+    document = parse_document(text, file=file, environ=environ, known_tables=Config.__struct_fields__)
+    _check_variables(environ)
+    single: dict[str, tuple[Any, Table]] = {name: document.table(name, kind) for name, kind in _SINGLE.items()}
+    nodes = document.list_of_tables("nodes", NodeConfig)
+    founding = {name: list(_founding_commands(document, name)) for name in _OPS}
+    security, security_table = single["security"]
+    check_limits(*single["limits"])
+    check_raft(*single["raft"])
+    check_security(security, security_table, len(nodes))
+    check_nodes(nodes, security, file)
+    check_founding([*chain.from_iterable(founding.values())])
+    values: dict[str, Any] = {name: value for name, (value, _) in single.items()}
+    values["nodes"] = tuple(node for node, _ in nodes)
+    values["security"] = with_paths_in(folder, security, security_table)
+    values |= {name: tuple(command for command, _ in rows) for name, rows in founding.items()}
+    values["schedules"] = schedules_of(document.rows("schedules"), [one.symbol for one in values["instruments"]])
+    return Config(**values)
+
+
+def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command, Table]]:
+    for number, table in enumerate(document.rows(name), 1):
+        # Earlier releases know the `key_id` of a key as `id`.
+        fields = {"key_id" if key == "id" else key: value for key, value in table.values.items()}
+        if name == "instruments":
+            fields.setdefault("quantity_decimals", 0)
+        elif name == "deposits":
+            fields.setdefault("reference", f"configuration-{number}")
+        try:
+            yield command_from_fields(_OPS[name], fields), table
+        except InvalidCommandError as error:
+            raise ConfigError(f"{table.file}: {table.header} {error}") from error
+
+
+def dumps(config: Config) -> str:
+    """`config` as TOML text, without the keys that have their default; parse_config makes an equal one of it."""
+    lines: list[str] = []
+    for name, value in msgspec.structs.asdict(config).items():
+        for table in value if isinstance(value, tuple) else (value,):
+            given = [f"{key} = {format_value(field)}" for key, field in _given(table).items()]
+            if given:
+                lines += [f"[[{name}]]" if isinstance(value, tuple) else f"[{name}]", *given, ""]
+    return "\n".join(lines)
+
+
+def _given(table: Struct | Command) -> dict[str, object]:
+    """The keys of a table that do not have their default."""
+    if isinstance(table, Struct):
+        values = msgspec.structs.asdict(table)
+        return {key.name: values[key.name] for key in msgspec.structs.fields(table) if values[key.name] != key.default}
+    fields = {key: value for key, value in command_to_json(table).items() if key != "op"}
+    return {"symbols": [fields.pop("symbol")], **fields} if isinstance(table, SetSchedule) else fields
+
+
+def with_paths_in(folder: Path, security: SecurityConfig, table: Table) -> SecurityConfig:
+    """`security` with its paths as the process needs them: relative to `folder`, unless variables gave them."""
+    given = {key: getattr(security, key) for key in PATH_KEYS if key not in table.variables}
+    return msgspec.structs.replace(
+        security, **{key: str(folder / path) for key, path in given.items() if path is not None}
+    )
+
+
+def read_text(source: Path | Traversable, file: str) -> str:
+    try:
+        with source.open("rb") as stream:
+            raw = stream.read(MAX_FILE_BYTES + 1)
+        if len(raw) > MAX_FILE_BYTES:
+            raise ConfigError(f"{file}: larger than {MAX_FILE_BYTES} bytes; give a raftbook configuration file")
+        return raw.decode()
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise ConfigError(f"{file}: cannot be read ({reason}); give the path of a TOML file") from error
+    except UnicodeDecodeError as error:
+        raise ConfigError(f"{file}: not UTF-8 at byte {error.start}; save it as UTF-8 text") from error
+
+
+def shipped_configs() -> dict[str, Traversable]:
+    """Name -> file. They lie inside the installed package, and beside it in a source checkout."""
+    return _toml_files(_shipped_folder())
+
+
+def shipped_shard_maps() -> dict[str, Traversable]:
+    """Name -> file, as above; raftbook/serving/sharding reads them."""
+    return _toml_files(_shipped_folder() / "shards")
+
+
+def _shipped_folder() -> Traversable:
+    package = importlib.resources.files("raftbook")
+    folder = package / "cluster_configs"
+    return folder if folder.is_dir() else Path(str(package)).parent / "cluster_configs"
+
+
+def _toml_files(folder: Traversable) -> dict[str, Traversable]:
+    files = {file.name.removesuffix(".toml"): file for file in folder.iterdir() if file.name.endswith(".toml")}
+    return dict(sorted(files.items()))
+
+
+def _check_variables(environ: Mapping[str, str]) -> None:
+    known = [variable_name(table, key) for table, struct in _SINGLE.items() for key in struct.__struct_fields__]
+    prefixes = tuple(variable_name(table, "") for table in _SINGLE)
+    for variable in sorted(environ):
+        if variable.startswith(tuple(variable_name(name, "") for name in _LISTS)):
+            raise ConfigError(
+                f"variable {variable}: {', '.join(_LISTS[:-1])} and {_LISTS[-1]} can only be set in the file; unset "
+                "the variable"
+            )
+        if variable.startswith(prefixes) and variable not in known:
+            raise ConfigError(f"variable {variable}: there is no such variable; {nearest(variable, known)}")

@@ -1,0 +1,44 @@
+"""The settings that work only if all nodes have the same. replication/network/settings.py compares them."""
+
+from __future__ import annotations
+
+import hmac
+from pathlib import Path
+from typing import Final
+
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.replication.network.settings import ALLOW_WEAKER_NODES, REQUIRE_CLIENT_CERTIFICATES, REQUIRE_KEYS
+from raftbook.security.hmac_secrets import read_master
+
+DURABILITY: Final = "[cluster] durability"
+"""It counts only for voters, since no order waits for the disk of an observer."""
+
+
+def shared_settings(config: Config) -> dict[str, str]:
+    """The values by name, as text. A node leaves out the settings of a door that it does not have.
+
+    Raises ConfigError if the file of the master secret cannot be used.
+    """
+    security = config.security
+    values: dict[str, object] = {
+        REQUIRE_KEYS: security.require_keys,
+        REQUIRE_CLIENT_CERTIFICATES: security.require_client_certificates,
+        ALLOW_WEAKER_NODES: security.allow_weaker_nodes,
+        DURABILITY: config.cluster.durability,
+        "[ranking] enabled": config.ranking.enabled,
+    }
+    if config.fix.enabled:
+        values["[fix] comp_id"] = config.fix.comp_id
+        values["[fix] max_resent_age_s"] = float(config.fix.max_resent_age_s)
+    if config.binance.enabled:
+        values["[binance] strict"] = config.binance.strict
+    if config.binance.enabled or security.hmac_master_file is not None:
+        values["[security] hmac_master_file"] = _fingerprint(security.hmac_master_file)
+    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in values.items()}
+
+
+def _fingerprint(master_file: str | None) -> str:
+    """Tells master secrets apart without showing them."""
+    if master_file is None:
+        return "missing"
+    return f"secret {hmac.digest(read_master(Path(master_file)), b'fingerprint', 'sha256').hex()[:8]}"

@@ -1,0 +1,99 @@
+"""Asks which nodes run at some peer addresses. `node recover`, `restore` and `backup` do this before they write."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from raftbook.basics.file_names import NODES_NAME
+from raftbook.cluster.config.cluster import Address, Config
+from raftbook.cluster.node.known_nodes import KeptNodes, founders_of, known_nodes
+from raftbook.cluster.offline.node_folder import ReadOnlyDisk
+from raftbook.cluster.offline.stored_node import StoredNode
+from raftbook.cluster.replication.membership import is_majority
+from raftbook.cluster.replication.network.binding import why_apart
+from raftbook.cluster.replication.network.inquiry import Greeting, inquire
+from raftbook.cluster.replication.network.messages import Binding, ClusterNotice
+from raftbook.cluster.replication.storage.log_segments import Identity
+from raftbook.errors import CertificateError
+from raftbook.security.tls import NodeTls
+from raftbook.vocabulary.records import NodeRecord
+
+
+def may_have_log(greeting: Greeting) -> bool:
+    """Whether the node may have a log. This is true of a node that refuses the inquiry.
+
+    A cluster id alone does not show a log, since the node may have it from its configuration.
+    """
+    if greeting.hello is None:
+        return True
+    return not greeting.hello.fresh and (greeting.notice.binding is None or greeting.notice.commit_index > 0)
+
+
+def ask_nodes(
+    config: Config, node_id: str, places: Iterable[tuple[str, Address]]
+) -> dict[tuple[str, Address], Greeting]:
+    """Asks each node at its address, in the name of `node_id`. Leaves out those that do not answer."""
+    files = config.security.tls_files(node_id)
+    tls = None
+    if files is not None:
+        own = NodeTls.load(files, node_id, hosts=[], require_client_certificates=False, now=datetime.now(UTC))
+        tls = own.dialling_peers
+    asker, asked = Identity(config.cluster.name, node_id), list(dict.fromkeys(places))
+    with ThreadPoolExecutor(max(1, len(asked))) as pool:
+        greetings = pool.map(lambda place: inquire(asker, place[0], place[1], tls), asked)
+        return {place: greeting for place, greeting in zip(asked, greetings, strict=True) if greeting is not None}
+
+
+def ask_members(
+    config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None
+) -> dict[tuple[str, Address], Greeting]:
+    """The answers of the other nodes that may have a log of the cluster of `binding`. Takes a few seconds.
+
+    They are asked at their addresses in `table` and in the configuration. Raises CertificateError without TLS files.
+    """
+    peers = known_nodes(config, node_id, table, binding).peers
+    greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
+
+    def may_be_member(peer: str, greeting: Greeting) -> bool:
+        if greeting.hello is None:
+            return True
+        is_apart = why_apart(node_id, ClusterNotice(binding), peer, greeting.notice) is not None
+        return greeting.hello.node_id == peer and not is_apart
+
+    return {
+        place: greeting
+        for place, greeting in greetings.items()
+        if may_have_log(greeting) and may_be_member(place[0], greeting)
+    }
+
+
+class Progress(NamedTuple):
+    """How far the log is committed, by the nodes in `asked`. `doubt` says why the cluster may be further."""
+
+    commit_index: int
+    asked: tuple[str, ...]
+    doubt: str | None
+
+
+def ask_for_progress(config: Config, node_id: str, node: StoredNode) -> Progress:
+    """Asks the other nodes of the cluster of `node` how far the log is.
+
+    A committed entry is on a majority of the voters. So the answer counts if, with `node`, a majority has given it.
+    """
+    with closing(ReadOnlyDisk(node.folder, NODES_NAME.__eq__)) as disk:
+        table = KeptNodes.read(disk).nodes
+    voters = tuple(record.node_id for record in table.values() if record.is_voter) or founders_of(config, table)
+    told: dict[str, int] = {}
+    try:
+        for (peer, _), greeting in ask_members(config, node_id, table, node.binding).items():
+            if greeting.notice.commit_index:  # A node that refuses, or runs a release without cluster ids, names none.
+                told[peer] = greeting.notice.commit_index
+        doubt = "no answer came from " + " or ".join(voter for voter in voters if voter not in (node_id, *told))
+    except CertificateError as error:
+        doubt = str(error)
+    is_certain = is_majority(voters, {*told, node_id})
+    return Progress(max(told.values(), default=0), tuple(sorted(told)), None if is_certain else doubt)

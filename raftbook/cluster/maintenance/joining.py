@@ -1,0 +1,94 @@
+"""What a cluster tells a machine that is to join it, and the certificate that it makes for the new node."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+import msgspec
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from raftbook.cluster.config.checks import TLS_FILES
+from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig, is_loopback, parse_address
+from raftbook.cluster.config.cluster_file import FOUNDING, dumps
+from raftbook.cluster.node.known_nodes import KnownNodes
+from raftbook.errors import CertificateError
+from raftbook.security import certificates
+from raftbook.security.certificate_files import read_authority
+from raftbook.security.certificates import Issued
+
+
+class Invitation(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """What a machine needs to join the cluster.
+
+    `configuration` (TOML) is for the new node, which adds its own addresses. `node_id` is free. `ca_certificate` (PEM)
+    is None without TLS. `signs_certificates` is true if the answering node can sign the certificate of the new one.
+    """
+
+    cluster: str
+    node_id: str
+    configuration: str
+    ca_certificate: str | None
+    signs_certificates: bool
+
+
+def invitation(config: Config, nodes: KnownNodes) -> Invitation:
+    security = config.security
+    return Invitation(
+        cluster=config.cluster.name,
+        node_id=_free_id(nodes),
+        configuration=dumps(_shared(config, nodes)),
+        ca_certificate=None if security.ca_file is None else Path(security.ca_file).read_text(),
+        signs_certificates=security.ca_key_file is not None,
+    )
+
+
+def _free_id(nodes: KnownNodes) -> str:
+    """n4 after n1 to n3, whether those still belong to the cluster or not."""
+    numbers = [int(found[1]) for node_id in nodes.ids if (found := re.fullmatch(r"n([0-9]{1,9})", node_id))]
+    return f"n{max(numbers, default=0) + 1}"
+
+
+def _shared(config: Config, nodes: KnownNodes) -> Config:
+    """What all nodes have in common, and the voters, to which the new one connects first."""
+    voters = tuple(
+        NodeConfig(id=node.node_id, peer_address=node.peer_address, api_address=node.api_address)
+        for node in nodes.members
+        if node.is_voter
+    )
+    files = TLS_FILES if config.security.has_tls else {}
+    security = msgspec.structs.replace(config.security, ca_key_file=None, hmac_master_file=None, **files)
+    cluster = msgspec.structs.replace(config.cluster, data_dir="data", id=nodes.cluster_id)
+    founding = dict.fromkeys(FOUNDING, ())
+    return msgspec.structs.replace(config, cluster=cluster, nodes=voters, security=security, **founding)
+
+
+def authority_of(security: SecurityConfig) -> Issued:
+    """The CA, with the key that the configuration names. CertificateError if a file is unfit."""
+    assert security.ca_file is not None
+    assert security.ca_key_file is not None
+    remedy = "correct ca_key_file in [security], or remove it"
+    return read_authority(Path(security.ca_file), Path(security.ca_key_file), remedy=remedy)
+
+
+def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: str) -> str:
+    """A certificate of that member for the key in `request`, as PEM. About 2 ms.
+
+    Raises CertificateError if the request is not valid, the CA cannot be read, or the node could pass for another one.
+    """
+    hosts = {node.node_id: parse_address(node.api_address).host for node in nodes.members}
+    host = hosts.pop(node_id)
+    if host in hosts or node_id in hosts.values():
+        raise CertificateError(
+            f"the host name of one node is the id of another one ({node_id}, {host}), so one could pass for the other; "
+            "give the new node another id or address"
+        )
+    certificate = certificates.requested_node_certificate(
+        authority_of(config.security),
+        request.encode(),
+        node_id,
+        certificates.LOOPBACK_HOSTS if is_loopback(host) else (host,),
+        now=datetime.now(UTC),
+    )
+    return certificate.public_bytes(Encoding.PEM).decode()

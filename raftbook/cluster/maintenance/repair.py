@@ -1,0 +1,182 @@
+"""What an operator may do with the files of a stopped node: give them up, or have it go on with them alone."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+from random import SystemRandom
+from typing import NamedTuple
+
+from raftbook.basics.file_names import REBUILT_NAME
+from raftbook.cluster.config.cluster import Address, Config
+from raftbook.cluster.maintenance.inquiries import ask_members
+from raftbook.cluster.member.signing_key import copy_key
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
+from raftbook.cluster.offline.node_folder import refuse_backup
+from raftbook.cluster.replication.membership import is_majority
+from raftbook.cluster.replication.network.binding import new_cluster_id
+from raftbook.cluster.replication.network.inquiry import Greeting
+from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.errors import (
+    ConfigError,
+    DamagedLogError,
+    DataFolderError,
+    MajorityNeededError,
+    SnapshotError,
+    StateDivergedError,
+    StorageError,
+)
+
+
+def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime | None = None) -> Path:
+    """Move the node's folder aside, as evidence; returns where it is now. Nothing is deleted but the reserve.
+
+    Started afterwards, the node is a learner: it takes the state from the leader, and votes again when it holds all
+    that may have been committed with its forgotten help. With a majority of the other nodes healthy, nothing is lost.
+    It never founds a cluster, even if its peers are empty too.
+
+    Raises:
+        ConfigError: there are no peers to come back from, or they are no majority without this node.
+        DataFolderError: there is no such folder, or the node is running.
+        StorageError: the folder cannot be moved.
+    """
+    folder = config.node_folder(node_id, data_dir)
+    refuse_backup(folder)
+    voter_count = 0 if config.node(node_id).joins else count_voters(config, folder)
+    restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
+    if voter_count == 1:
+        raise ConfigError(
+            f"{node_id} is the only node in its configuration, so there is no peer to rebuild it from. Move {folder} "
+            f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
+            f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
+        )
+    if voter_count == 2:
+        # A learner has no vote, so nobody could be elected, and nothing be committed that makes it a voter again.
+        raise ConfigError(
+            f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one alone is "
+            f"no majority, so neither could go on. Move {folder} away, let the other node go on alone with `raftbook "
+            f"node recover`, and run `raftbook node join URL --id {node_id}`. If the other node's files are lost too, "
+            f"stop it, move both folders away, and restore both nodes from one backup, this one with {restore}"
+        )
+    if not folder.is_dir():
+        raise DataFolderError(
+            f"there is no folder {folder}, so nothing needs to be moved; start {node_id}, and it "
+            "copies everything from its peers"
+        )
+    disk = FileDisk(folder)
+    try:
+        disk.lock()
+        stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%S.%fZ")
+        aside = folder.with_name(f"{folder.name}.set-aside-{stamp}")
+        # It is room and nothing else, and the new folder needs it.
+        disk.reserve(0)
+        folder.rename(aside)
+        with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
+            new.create(REBUILT_NAME)
+            new.append(REBUILT_NAME, f"`raftbook node rebuild` moved the earlier files to {aside.name}\n".encode())
+            new.sync_directory()
+            copy_key(old, new, node_id)  # So the published list of voters stays valid.
+    except OSError as error:
+        raise StorageError(
+            f"cannot move {folder} aside: {error.strerror}; check that you may write to its parent folder"
+        ) from error
+    finally:
+        disk.close()
+    return aside
+
+
+def count_voters(config: Config, folder: Path) -> int:
+    """By the configuration, or by the folder if the cluster has grown since it was founded."""
+    if not folder.is_dir():
+        return len(config.founders)
+    with closing(FileDisk(folder)) as disk:
+        return max(len(config.founders), sum(node.is_voter for node in KeptNodes.read(disk).nodes.values()))
+
+
+class Recovered(NamedTuple):
+    """`last_index` is the last entry that the node had. `cluster_id` is None if nothing was changed."""
+
+    last_index: int
+    cluster_id: str | None
+
+
+def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_loss: bool) -> Recovered:
+    """Make a stopped node the only voter of a cluster with a new id.
+
+    Without `accept_loss`, only check that this is possible.
+
+    Raises:
+        DataFolderError: there is no such folder, the node is running, or it has never caught up with its cluster.
+        DamagedLogError, SnapshotError, StateDivergedError: its files cannot be trusted.
+        MajorityNeededError: the cluster can go on without it, or another node has more of the log.
+    """
+    folder = config.node_folder(node_id, data_dir)
+    refuse_backup(folder)
+    if not folder.is_dir():
+        raise DataFolderError(f"there is no folder {folder}; give the folder that holds {node_id} with --data-dir")
+    disk = FileDisk(folder)
+    try:
+        disk.lock()
+        storage = StorageFolder(disk, config.cluster.name, node_id, time.time_ns())
+        if not storage.is_voter:
+            raise DataFolderError(
+                f"{node_id} was still catching up when it stopped, so much of the book may be missing in {folder}; "
+                "recover another node, or restore a backup"
+            )
+        _check_majority_is_lost(config, node_id, storage)
+        last_index, cluster_id = storage.journal.last_index, None
+        if accept_loss:
+            cluster_id = new_cluster_id(SystemRandom())
+            storage.begin_anew(cluster_id, (node_id,))
+    except (DamagedLogError, SnapshotError, StateDivergedError) as error:
+        raise type(error)(
+            f"{error}. If most of its peers are lost, recover another node, or restore a backup"
+        ) from error
+    finally:
+        disk.close()
+    return Recovered(last_index, cluster_id)
+
+
+def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder) -> None:
+    table = KeptNodes.read(storage.disk).newest(storage.state)
+    voters = storage.journal.newest_list.voters or founders_of(config, table)
+    greetings = ask_members(config, node_id, table, storage.binding)
+    running = {peer for peer, _ in greetings}
+    # The log may be too old to know who votes now.
+    for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):
+        if any(node in electorate for node in running) and is_majority(electorate, {*running, node_id}):
+            raise MajorityNeededError(
+                f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
+                "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
+            )
+    last_index = storage.journal.last_index
+    for (peer, (host, port)), greeting in greetings.items():
+        if greeting.notice.commit_index > last_index:
+            raise MajorityNeededError(
+                f"{peer} at {host}:{port} has {greeting.notice.commit_index:,} committed entries, but {node_id} has "
+                f"only {last_index:,}, so nothing was changed. Stop {peer}, and run `raftbook node recover` there"
+            )
+
+
+def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting]) -> str:
+    """Names the nodes that answer, and says what is known about them."""
+    members: list[str] = []
+    refusing: list[str] = []
+    for (peer, (host, port)), greeting in greetings.items():
+        (refusing if greeting.hello is None else members).append(f"{peer} at {host}:{port}")
+    have_logs = f"nodes answer and have their logs: {' and '.join(members)}"
+    if not refusing:
+        return (
+            f"the cluster has not lost its majority, since these {have_logs}. So nothing was changed. Start {node_id} "
+            "as it is"
+        )
+    return (
+        "the cluster may still have its majority, so nothing was changed. "
+        + (f"These {have_logs}. " if members else "")
+        + "Nodes at these addresses refuse to say whether they have a log, and may belong to another cluster: "
+        f"{' and '.join(refusing)}. If they belong to this one, start {node_id} as it is"
+    )

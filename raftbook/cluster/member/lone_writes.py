@@ -1,0 +1,97 @@
+"""Who writes a batch of the log: the node's loop, or the thread beside it. A pure decision.
+
+A lone order makes a small batch. To hand it to the thread and back takes about as long as a fast disk needs to sync it.
+So the loop writes it, and stands still meanwhile. If the disk hangs just then, the node is silent, like a stopped
+process. Therefore the loop writes a batch only if all of this holds:
+
+- The batch is small, and needs only one write and one sync.
+- Recent syncs were fast, and the disk has room.
+- The other voters can go on without this node (`RaftNode.is_dispensable`).
+
+The loop writes no MARK after its batch, since the next batch says the same. If none comes, the thread writes the MARK.
+
+While all batches are small, the thread puts zeros ahead of the log (`WriteAheadLog.write_zeros`). Large batches would
+use them up at once, so that every byte would be written twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from raftbook.cluster.member.room import Room
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAheadLog
+
+SMALL_BATCH_BYTES: Final = 1024
+FAST_SYNC_S: Final = 0.002
+"""A slower sync adds the difference to the disk's lag, and a faster one takes the difference off."""
+TOLERATED_LAG_S: Final = 0.01
+FIRST_LAG_S: Final = 0.02
+"""A disk has to show that it is fast."""
+MOST_LAG_S: Final = 0.1
+DISTRUST_S: Final = 60.0
+"""How long the thread writes everything after the disk has hung long enough to risk an election."""
+SMALL_BATCHES_BEFORE_ZEROS: Final = 16
+
+
+class LoneWrites:
+    def __init__(
+        self,
+        wal: WriteAheadLog,
+        raft: RaftNode,
+        room: Room,
+        clock: Callable[[], float],
+        settings: RaftSettings,
+        zeros_bytes: int,
+    ) -> None:
+        self.zeros_bytes = zeros_bytes
+        self._room = room
+        self._small_batches = 0
+        self._wal = wal
+        self._raft = raft
+        self._clock = clock
+        self._dangerous_sync_s = settings.election_timeout_min_s / 2
+        self._lag_s = FIRST_LAG_S
+        self._distrusted_until = float("-inf")
+        self._position_at_beat = wal.position
+
+    def take_batch(self) -> Batch | None:
+        """What waits, if the loop is to write it now. Ask only while the thread is idle."""
+        wal = self._wal
+        if not 0 < wal.waiting_bytes <= SMALL_BATCH_BYTES or not wal.next_batch_is_simple:
+            return None
+        is_fast = self._lag_s <= TOLERATED_LAG_S and self._clock() >= self._distrusted_until
+        return wal.take_batch() if is_fast and self._room.has_room and self._raft.is_dispensable else None
+
+    def written_by_loop(self, batch: Batch, took_s: float) -> None:
+        """The batch of `take_batch` is on disk. What waited for it is sent."""
+        self._wal.mark_durable(batch)
+        self.note_sync(batch.size_bytes, took_s)
+        self._raft.stood_still(took_s)
+        self._raft.synced()
+
+    def note_sync(self, size_bytes: int, took_s: float) -> None:
+        """It took so long to write and sync a batch, on the loop or in the thread."""
+        self._small_batches = self._small_batches + 1 if size_bytes <= SMALL_BATCH_BYTES else 0
+        self._lag_s = max(0.0, min(MOST_LAG_S, self._lag_s + took_s - FAST_SYNC_S))
+        self.note_work(took_s)
+
+    def note_work(self, took_s: float) -> None:
+        """Some work on the disk took so long, such as writing zeros or compacting the log."""
+        if took_s >= self._dangerous_sync_s:
+            self._distrusted_until = self._clock() + DISTRUST_S
+
+    def needs_zeros(self) -> bool:
+        """Whether the thread is to call `WriteAheadLog.write_zeros` with `zeros_bytes`. Ask once after each batch."""
+        if self._small_batches < SMALL_BATCHES_BEFORE_ZEROS or not self._wal.lacks_zeros:
+            return False
+        self._small_batches = 0
+        return self.zeros_bytes > 0 and self._room.can_spare(self.zeros_bytes)
+
+    def needs_mark(self) -> bool:
+        """Whether the thread is to call `WriteAheadLog.mark`. After a batch, ask twice, some milliseconds apart."""
+        is_quiet = self._wal.position == self._position_at_beat
+        self._position_at_beat = self._wal.position
+        return is_quiet and self._wal.lacks_mark

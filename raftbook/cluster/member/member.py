@@ -1,0 +1,800 @@
+"""One member put together: ordered log, intake, gossip, sequencer and replicated state, without any I/O.
+
+Whoever drives it
+
+- hands in what arrives: `connected`, `disconnected`, `received`, `submit`;
+- calls `step` after each of these, when `due_at` has come, and again at once while it answers True;
+- calls `report` every `REPORT_S`;
+- tells with `measured` how much room the disk has, now and then and after each batch;
+- writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
+- writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
+  any other member before `step`, so that it confirms new entries before it executes earlier ones;
+- prepares the `raft.installation` of a snapshot from a peer, where there is one, and calls `raft.install`;
+- writes a snapshot when `snapshot_due` asks for one, adopts it when `may_adopt` allows, and compacts the log up to
+  where `snapshot_written` says.
+
+Production does so from one asyncio loop (`NodeService`), the simulator from its own clock.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from raftbook.cluster.intake import Intake, IntakeLimits
+from raftbook.cluster.member.clocks import Clocks
+from raftbook.cluster.member.cluster_identity import ClusterIdentity
+from raftbook.cluster.member.digest_comparison import Claim, Difference, DigestComparison
+from raftbook.cluster.member.gossip import Gossip
+from raftbook.cluster.member.lone_writes import LoneWrites
+from raftbook.cluster.member.lost_connections import LostConnections
+from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
+from raftbook.cluster.member.replica import Replica, ReplicaObserver
+from raftbook.cluster.member.room import Room
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.guard import log_conflict
+from raftbook.cluster.replication.membership import Step, is_majority, next_step
+from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_id
+from raftbook.cluster.replication.network.messages import (
+    CLUSTER_ID_VERSION,
+    RELEASE_VERSION,
+    WALL_CLOCK_VERSION,
+    AppendEntries,
+    ClusterNotice,
+    Hello,
+    IntakeDelta,
+    LogReminder,
+    Message,
+    NodeReport,
+    PeerTransport,
+    RawRunMessage,
+    Release,
+    SnapshotChunk,
+    VoteRequest,
+    WallClock,
+)
+from raftbook.cluster.replication.ordered_log import LogStatus, RaftSettings, StateReplica
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.cluster.replication.sequencer import Sequencer, SequencerLimits
+from raftbook.cluster.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, StorageFigures
+from raftbook.errors import (
+    BusyError,
+    LogConflictError,
+    MajorityNeededError,
+    NodeRemovedError,
+    NotEnabledError,
+    ProtocolError,
+    StateDivergedError,
+    StorageFullError,
+)
+from raftbook.formats.binary.orders import EncodedOrder, Submission
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary.cbor import encode_item
+from raftbook.vocabulary.command_bytes import encode_logged, encode_step, first_level
+from raftbook.vocabulary.commands import (
+    OF_TRADERS,
+    AddNode,
+    Command,
+    PromoteNode,
+    RaiseLevel,
+    RemoveNode,
+    SessionStep,
+)
+from raftbook.vocabulary.types import NEWEST_LEVEL, WORK_LEVEL
+
+REPORT_S: Final = 0.25
+DEFAULT_NOT_AFTER_S: Final = 5.0
+"""How long a submission may wait for its place in the log, unless the client says otherwise."""
+
+CONFIGURATION_ORIGIN: Final = "configuration"
+"""The origin of the configured instruments, which no node submits."""
+
+READY_LAG_ENTRIES: Final = 64
+"""A node this far behind what the leader had committed a moment ago still counts as caught up."""
+
+WORK_PAUSE_S: Final = 0.01
+"""The pause after an entry, before the leader logs one only for unfinished work. It leaves room for orders."""
+
+_NS: Final = 1_000_000_000
+
+_OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
+
+
+class MemberSettings(NamedTuple):
+    """`founding_commands`: what the first leader of a new cluster puts into the log before anything else, encoded.
+
+    `founders`: the commands that add the nodes of the configuration. They come before the founding commands, after the
+    one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
+    There, as in clusters from before there were levels, the leader enters the nodes when the level has been raised.
+
+    A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
+    commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
+    `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
+
+    With less than `storage_margin_bytes` free on its disk a member is full (see room.py). It puts `zeros_bytes`
+    ahead of its log at a time (see lone_writes.py).
+
+    `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
+    """
+
+    raft: RaftSettings = RaftSettings()
+    intake: IntakeLimits = IntakeLimits()
+    sequencer: SequencerLimits = SequencerLimits()
+    founding_commands: tuple[bytes, ...] = ()
+    founders: tuple[bytes, ...] = ()
+    snapshot_entries: int = 20_000
+    snapshot_log_bytes: int = 96 * 1024 * 1024
+    retain_entries: int = 10_000
+    retain_log_bytes: int = 32 * 1024 * 1024
+    storage_margin_bytes: int = DEFAULT_MARGIN_BYTES
+    release: Release = Release("simulated", NEWEST_LEVEL)
+    cluster_id: str | None = None
+    zeros_bytes: int = 256 * 1024
+
+
+class HeardReport(NamedTuple):
+    report: NodeReport
+    at: float
+    """On the member's clock."""
+
+
+class Member:
+    """See the module's docstring. Whatever a method raises, other than where it says so, halts the node."""
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        members: tuple[str, ...],
+        folder: StorageFolder,
+        transport: PeerTransport,
+        observer: ReplicaObserver,
+        clock: Callable[[], float],
+        wall_clock_ns: Callable[[], int],
+        random_source: random.Random,
+        settings: MemberSettings,
+        wrap_replica: Callable[[StateReplica], StateReplica] = lambda replica: replica,
+    ) -> None:
+        """`members` found the cluster. Afterwards, the log says who votes.
+
+        `clock` gives monotonic seconds, `wall_clock_ns` nanoseconds since the epoch.
+
+        `wrap_replica` lets the simulator look on at everything that the log does to the state.
+        """
+        self._node_id = node_id
+        self._folder = folder
+        self._transport = transport
+        self._clock = clock
+        self._wall_clock_ns = wall_clock_ns
+        self._settings = settings
+        self._random = random_source
+        self.identity = ClusterIdentity(node_id, folder, transport, settings.cluster_id)
+        self._founding_index = 0
+        """Of the entry with which this leader has founded the cluster, or has given it its id."""
+        self.intake = Intake(folder.origin, settings.intake)
+        self._sequencer = Sequencer(settings.sequencer)
+        self._replica = Replica(folder.state, self.intake, self._sequencer, observer, self._show_life)
+        self._showed_life_at = float("-inf")
+        self._gossip = Gossip(self.intake)
+        self._digests = DigestComparison(node_id)
+        self.room = Room(node_id, settings.storage_margin_bytes)
+        self._clocks = Clocks(node_id)
+        self._lost_connections = LostConnections(folder.origin)
+        self._last_logoff = 0
+        """The sequence of the last logoff that this member has made for another node."""
+        self._pause_after, self._pause_ends_at = 0, 0.0
+        """The last entry that left work unfinished, and the end of its WORK_PAUSE_S."""
+        self._without_clock: set[str] = set()
+        """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
+        self._last_snapshot_index = folder.state.index
+        self.heard: dict[str, HeardReport] = {}
+        """The last report of each peer, whether it is connected or not."""
+        self.releases: dict[str, Release] = {node_id: settings.release}
+        """What each node ran when it was connected last."""
+        self._members = members
+        self.next_voters = Step()
+        """What this leader does next for the nodes that should vote, or waits for."""
+        self.raft = RaftNode(
+            node_id=node_id,
+            founders=tuple(sorted(members)),
+            journal=folder.journal,
+            wal=folder.wal,
+            snapshots=folder.snapshots,
+            is_voter=folder.is_voter,
+            may_found=self.identity.is_fresh and not folder.is_rebuilt,
+            transport=transport,
+            replica=wrap_replica(self._replica),
+            clock=clock,
+            random_source=random_source,
+            settings=settings.raft,
+            applied_index=folder.state.index,
+        )
+        self.raft.agreed_indexes = self._digests.agreed
+        self.lone_writes = LoneWrites(folder.wal, self.raft, self.room, clock, settings.raft, settings.zeros_bytes)
+
+    # How it stands.
+
+    @property
+    def state(self) -> StateMachine:
+        return self._replica.state
+
+    @property
+    def origin(self) -> str:
+        return self.intake.origin
+
+    @property
+    def status(self) -> LogStatus:
+        return self.raft.status()
+
+    @property
+    def log_time_now(self) -> int:
+        """The log time that a command entered now can expect, in ns: what `not_after` is to be counted from.
+
+        Log time never goes back, so it can be ahead of the agreed clock.
+        """
+        return max(self._agreed_clock_ns(), self.state.exchange.time)
+
+    @property
+    def log_time_ahead_s(self) -> float:
+        """How far log time is ahead of the agreed clock; 0 where it is not."""
+        return max(0, self.state.exchange.time - self._agreed_clock_ns()) / _NS
+
+    @property
+    def clocks_ahead_s(self) -> dict[str, float]:
+        """How far the wall clock of each node that has told it is ahead of the agreed clock (see clocks.py)."""
+        ahead_s = self._clocks.ahead_s(self._wall_clock_ns(), self._clock(), self.raft.voters)
+        removed = {record.node_id for record in self.state.exchange.nodes.values() if record.removed_at is not None}
+        return {node: ahead_s[node] for node in ahead_s if node == self._node_id or node not in removed}
+
+    def _agreed_clock_ns(self) -> int:
+        """The time to go by. Nothing here but `Clocks` may trust this member's own wall clock."""
+        return self._clocks.agreed_ns(self._wall_clock_ns(), self._clock(), self.raft.voters)
+
+    @property
+    def is_ready(self) -> bool:
+        """There is a leader, and this member has applied what it had committed a moment ago."""
+        if self.raft.leads:
+            return self.raft.ready_to_propose and not self._is_founding
+        committed_index = self._leaders_commit_index
+        return committed_index is not None and self.raft.applied_index + READY_LAG_ENTRIES >= committed_index
+
+    @property
+    def is_behind(self) -> bool:
+        """It follows a leader that has committed more, a moment ago, than this member has applied."""
+        return self._leaders_commit_index is not None and not self.is_ready
+
+    @property
+    def is_left_out(self) -> bool:
+        """Its disk is full, so it gets no entries, while its leader has room to go on."""
+        leader = self.raft.leader
+        if not self.storage_full or leader is None or leader not in self.heard:
+            return False
+        return not self.heard[leader].report.storage_full
+
+    @property
+    def _leaders_commit_index(self) -> int | None:
+        """What another leader has said of itself, as long as there is a connection to it."""
+        leader = self.raft.leader
+        if leader is None or leader not in self._transport.connected or leader not in self.heard:
+            return None
+        return self.heard[leader].report.commit_index
+
+    def own_report(self) -> NodeReport:
+        status = self.raft.status()
+        return NodeReport(
+            term=status.term,
+            role=status.role,
+            leader=status.leader,
+            commit_index=status.commit_index,
+            applied_index=status.applied_index,
+            last_index=status.last_index,
+            digest_index=self.state.index,
+            digest=self.state.chain_digest.hex(),
+            ready=self.is_ready,
+            storage_full=self.storage_full,
+        )
+
+    @property
+    def storage_full(self) -> bool:
+        """Its disk has no room for anything new."""
+        return not self.room.has_room
+
+    # What drives it.
+
+    def measured(self, figures: StorageFigures) -> bool:
+        """How much room the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
+        changed = self.room.measured(figures, self.raft.lacks_room_bytes)
+        if changed:
+            self._transport.send_many(self._transport.connected, self.own_report())
+        return changed
+
+    def submit(self, commands: Sequence[Command]) -> int:
+        """Take `commands` into the intake, in order, all or none; returns the sequence of the first.
+
+        A command without `not_after` gets one, `DEFAULT_NOT_AFTER_S` from now.
+
+        Raises:
+            BusyError: the intake is full, or the log is empty, and so the feature level unknown; nothing was taken.
+            StorageFullError: the disk is, or those of so many others that nothing can be ordered; nothing was taken.
+            NotEnabledError: a command needs another feature level; nothing was taken.
+            MajorityNeededError: a command removes a node that the cluster needs; nothing was taken.
+        """
+        return self.submit_encoded(self.encoded(commands))
+
+    def encoded(self, commands: Sequence[Submission]) -> list[tuple[str, bytes]]:
+        """(account, raw command) each, for `submit_encoded`: whoever has very many encodes them by and by."""
+        not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
+        is_newest = self.state.exchange.feature_level == NEWEST_LEVEL
+        not_after_bytes = encode_item(not_after)
+        encoded = []
+        for command in commands:
+            if isinstance(command, EncodedOrder):
+                if not is_newest:
+                    self._check_enabled(command.decoded())
+                encoded.append((command.account, command.encoded(not_after_bytes)))
+                continue
+            # The operators' commands take no account's share of the intake.
+            account = command.account if isinstance(command, OF_TRADERS) else ""
+            if not (account and is_newest):
+                self._check_enabled(command)
+            encoded.append((account, encode_command(command, not_after)))
+        return encoded
+
+    def encoded_for_session(self, account: str, steps: Sequence[SessionStep]) -> list[tuple[str, bytes]]:
+        """As `encoded`, for the commands of a FIX session."""
+        not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
+        return [(account, encode_step(step, request, not_after)) for step, request in steps]
+
+    def _check_enabled(self, command: Command) -> None:
+        """Raises as `submit` does if the cluster cannot execute the command yet."""
+        exchange = self.state.exchange
+        if not exchange.watermarks and first_level(command) > exchange.feature_level:
+            raise BusyError("this node does not know the feature level of its cluster yet; try again", REPORT_S)
+        check_level(command, exchange.feature_level)
+        if isinstance(command, RaiseLevel) and command.level > exchange.feature_level:
+            nodes = [node.node_id for node in exchange.nodes.values() if node.removed_at is None]
+            reason = why_not(command.level, nodes or self._members, self.releases)
+            if reason is not None:
+                raise NotEnabledError(reason)
+        if isinstance(command, _OF_NODES) and self._lacks_founders:
+            raise BusyError("the leader has yet to enter the configured nodes into the log; try again", REPORT_S)
+        if isinstance(command, RemoveNode):
+            self._check_removal(command.node_id)
+
+    def _check_removal(self, node_id: str) -> None:
+        """Raises MajorityNeededError if the voters that stay could not go on without this one."""
+        reports = {peer: self.heard[peer].report for peer in self._transport.connected if peer in self.heard}
+        reports[self._node_id] = self.own_report()
+        working = [node for node, report in reports.items() if report.role != "learner" and not report.storage_full]
+        voters = self.raft.voters
+        staying = tuple(
+            [
+                node.node_id
+                for node in self.state.exchange.nodes.values()
+                if node.is_voter and node.node_id != node_id and (node.node_id in voters or node.node_id in working)
+            ]
+        )
+        if staying and node_id in voters and node_id in working and not is_majority(staying, working):
+            idle = " and ".join([node for node in staying if node not in working])
+            raise MajorityNeededError(
+                f"without {node_id}, the cluster would have no working majority: {idle} cannot vote now, as far as "
+                f"{self._node_id} knows; first bring back or remove {idle}"
+            )
+
+    def submit_encoded(self, commands: Sequence[tuple[str, bytes]]) -> int:
+        """See `submit`."""
+        self.room.check(self._transport.connected, self.raft.voters, is_voter=self.raft.is_voter)
+        return self.intake.submit(commands)
+
+    def connected(self, peer: str, hello: Hello) -> None:
+        self.identity.connected(peer, hello)
+        if peer in self.heard and hello.protocol_version >= CLUSTER_ID_VERSION:
+            self._transport.send(peer, LogReminder(self.heard[peer].report.commit_index))
+        self._gossip.connected(peer)
+        self._lost_connections.connected(peer, hello.start)
+        if hello.protocol_version < WALL_CLOCK_VERSION:
+            self._without_clock.add(peer)
+        else:
+            self._without_clock.discard(peer)
+        if hello.protocol_version < RELEASE_VERSION:
+            self.releases[peer] = BEFORE_LEVELS
+        else:
+            self._transport.send(peer, self._settings.release)
+        # Before the peer can lead: it must not be left alone with its own clock.
+        self._tell_wall_clock((peer,))
+        self.raft.connected(peer, hello)
+        if self.storage_full:
+            # If it leads, before it sends much for which there is no room.
+            self._transport.send(peer, self.own_report())
+
+    def disconnected(self, peer: str) -> None:
+        self.identity.disconnected(peer)
+        self._gossip.disconnected(peer)
+        self._lost_connections.disconnected(peer)
+        self._digests.forget(peer)
+        self.raft.disconnected(peer)
+
+    def received(self, peer: str, message: Message) -> None:
+        """Raises:
+        ProtocolError: the peer breaks the protocol; the connection is to be closed, nothing else happened.
+        LogConflictError: the peer has another log.
+        StateDivergedError: see `report`.
+        """
+        self.identity.check(peer)
+        # By the very type: the messages have a metaclass for which `isinstance` asks around.
+        if type(message) is NodeReport:
+            if message.role not in ("observer", "learner") or message.last_index > self._folder.journal.last_index:
+                self._check_known(peer)
+            self.heard[peer] = HeardReport(message, self._clock())
+            self.room.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
+            if message.storage_full:
+                self.raft.pause(peer)
+            else:
+                self.raft.resume(peer)
+            if message.leader is not None and not message.storage_full:  # Otherwise it cannot log off its connections.
+                self._lost_connections.heard(peer)
+            self._digests.claimed(peer, Claim(message.digest_index, message.digest))
+            self._compare_digests()
+        elif type(message) is WallClock:
+            self._clocks.told(peer, message.time_ns, self._clock())
+        elif type(message) is Release:
+            self.releases[peer] = message
+        elif type(message) is IntakeDelta:
+            for run in message.runs if self._may_gossip and self.identity.is_confirmed(peer) else ():
+                self.intake.merge(RawRun(run.origin, run.first_sequence, run.raw_commands))
+        elif type(message) is ClusterNotice:
+            self.identity.told(peer, message)
+            self.identity.check(peer)
+        elif type(message) is LogReminder:
+            self.raft.reminded(message.commit_index)
+        else:
+            self._pass_to_raft(peer, message)
+
+    def _pass_to_raft(self, peer: str, message: Message) -> None:
+        identity = self.identity
+        if type(message) is VoteRequest and not identity.may_vote_for(peer):
+            return
+        if type(message) in (AppendEntries, SnapshotChunk) and not identity.may_follow(peer):
+            return
+        try:
+            self.raft.received(peer, message)
+        except LogConflictError as error:
+            if identity.cluster_id is None or identity.is_confirmed(peer) or len(self.raft.voters) == 1:
+                raise
+            raise ProtocolError(
+                f"{peer} leads another cluster of this name, which has no id yet; stop the one that runs by mistake"
+            ) from error
+        identity.review(self.state)
+
+    def kept_out(self, peer: str) -> None:
+        """The handshake has refused `peer`, which has a log. Raises LogConflictError if this member may be at fault.
+
+        It is not if an operator has confirmed its cluster, in the configuration or by a recovery.
+        """
+        binding = self._folder.binding
+        if self._settings.cluster_id is None and not (binding is not None and binding.is_recovered):
+            self._check_known(peer)
+
+    def _check_known(self, peer: str) -> None:
+        """Raises LogConflictError if this member is the only voter, and does not know `peer`.
+
+        A member that votes alone knows every node of its cluster. Otherwise it has lost its disk or runs from an old
+        copy, and leads a second cluster.
+        """
+        nodes = self.state.exchange.nodes
+        if len(self.raft.voters) == 1 and self.raft.ready_to_propose and nodes and peer not in nodes:
+            raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
+
+    def halts(self, error: Exception) -> None:
+        """Writes down a reason that a restart must not undo. Raises StorageError if the disk refuses."""
+        if isinstance(error, StateDivergedError):
+            self._folder.keep_evidence(str(error), self.differences, self.state)
+        elif isinstance(error, LogConflictError) and self.raft.voters == (self._node_id,):
+            # It needs nobody to go on. So it would take orders after each start, until it meets the other node again.
+            self._folder.keep_conflict(str(error))
+
+    def step(self) -> bool:
+        """Do what is due; True if there is more to do at once.
+
+        The Raft node ticks; the leader packs what waits into entries, any other member sends it on to the leader. The
+        leader also lets log time pass where orders are to expire and nothing else is to be ordered.
+        """
+        self._gossip.review(self._clock())
+        if self.raft.leads:
+            # So the next entry and the notice that the last one is committed leave in one write.
+            self._order_submissions()
+        self.raft.tick()
+        self.identity.review(self.state)
+        if self.raft.leads:
+            self._order_submissions()
+        elif len(self.intake) and self._may_gossip:
+            self._send_submissions()
+        return self.raft.is_behind
+
+    @property
+    def due_at(self) -> float:
+        """When `step` has something to do if nothing else happens before: on `clock`, and anew after each step.
+
+        It may be earlier than need be. Where a wall clock jumps, an expiry can be due before; so look again at every
+        report.
+        """
+        due_at = self.raft.due_at
+        if len(self.intake):
+            due_at = min(due_at, self._gossip.due_at)
+        next_expiry = self.state.exchange.next_expiry
+        if next_expiry is not None and self.raft.in_flight == 0 and self._may_propose:
+            due_at = min(due_at, self._clock() + self._wait_for_empty_entry_s(next_expiry))
+        return due_at
+
+    def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
+        """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
+        if not self.state.exchange.has_unfinished_work:
+            return (next_expiry - self._agreed_clock_ns()) / _NS
+        if self._pause_after != self.state.index:
+            self._pause_after, self._pause_ends_at = self.state.index, self._clock() + WORK_PAUSE_S
+        return self._pause_ends_at - self._clock()
+
+    def hand_over(self) -> bool:
+        """Begin to give leadership away, if this member has it, if possible to one with room on its disk.
+
+        See `RaftNode.hand_over`.
+        """
+        return self.raft.hand_over(among=self._voters_with_room or None)
+
+    @property
+    def _voters_with_room(self) -> list[str]:
+        return [peer for peer in self.room.peers_with_room(self._transport.connected) if peer in self.raft.voters]
+
+    def report(self) -> None:
+        """Tell the peers how this member stands.
+
+        Raises:
+            StateDivergedError: this member's state is not that of the cluster.
+            NodeRemovedError: this node does not belong to the cluster any more.
+        """
+        self._transport.send_many(self._transport.connected, self.own_report())
+        self._tell_wall_clock(self._transport.connected)
+        self._folder.wal.record_commit()
+        self._compare_digests()
+        self._check_membership()
+        self._change_voters()
+        self._help_learners()
+        if self._lacks_founders and self._may_propose:
+            # Every leader proposes the same dots until it has applied them, so they are executed once.
+            self._propose_configuration(self._settings.founders)
+        if self.raft.leads and self.storage_full and self._voters_with_room:
+            self.raft.hand_over(among=self._voters_with_room)
+        self._log_off_lost_connections()
+
+    # What it does then.
+
+    def _log_off_lost_connections(self) -> None:
+        if not self.raft.ready_to_propose:
+            self._lost_connections.follow()
+            return
+        exchange = self.state.exchange
+        logoffs = self._lost_connections.logoffs(exchange.sessions.by_id.values())
+        if logoffs and exchange.watermarks.get(self.origin, 0) >= self._last_logoff:
+            with contextlib.suppress(BusyError, StorageFullError):  # The next report tries again.
+                for logoff in logoffs:
+                    self._last_logoff = self.submit_encoded([("", encode_logged(logoff))])
+
+    def _show_life(self) -> None:
+        """In the middle of a long entry. Otherwise its peers would close their connections, and elect a leader."""
+        if self._clock() - self._showed_life_at >= self._settings.raft.heartbeat_s:
+            self._showed_life_at = self._clock()
+            self.raft.show_leadership()
+            self._tell_wall_clock(self._transport.connected)
+            self._transport.flush()
+
+    def _tell_wall_clock(self, peers: tuple[str, ...]) -> None:
+        informed = tuple(peer for peer in peers if peer not in self._without_clock)
+        self._transport.send_many(informed, WallClock(self._wall_clock_ns()))
+
+    @property
+    def _may_propose(self) -> bool:
+        return self.raft.ready_to_propose and self.room.may_propose(self._transport.connected, self.raft.voters)
+
+    def _order_submissions(self) -> None:
+        if self._may_propose:
+            if self._sequencer.begin(self.raft.term, self.state.exchange.watermarks, self.intake.origin):
+                self._found_cluster()
+            if self._is_founding:
+                # No command is confirmed before a majority knows the id.
+                self._propose_cluster_id()
+                return
+            exchange = self.state.exchange
+            self._sequencer.restart_if_due(exchange.watermarks, self.raft.in_flight)
+            # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
+            while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
+                entered_at = [run.origin.rpartition(".")[0] for run in runs]
+                entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
+                self.raft.propose(entry, entered_at)
+            next_expiry = exchange.next_expiry
+            if next_expiry is not None and self.raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
+                # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
+                # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
+                self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
+
+    @property
+    def _may_gossip(self) -> bool:
+        """With an empty log, it may be connected to two clusters. It must not carry commands from one to the other."""
+        return self._folder.journal.last_index > 0
+
+    def _send_submissions(self) -> None:
+        leader = self.raft.leader
+        for peer, deltas in self._gossip.due(leader if leader in self._transport.connected else None):
+            runs_message = tuple(RawRunMessage(*delta) for delta in deltas)
+            self._transport.send(peer, IntakeDelta(runs_message))
+
+    def _found_cluster(self) -> None:
+        """The first leader of a new cluster does this before anything else gets into the log.
+
+        Not through the intake, where orders may wait already. Should its entry be lost, the next leader finds the
+        state as empty as this one did; the dots are the same, so they are executed once.
+        """
+        self._founding_index = 0
+        if self.state.exchange.watermarks:
+            return
+        settings, newest = self._settings, self._settings.release.feature_level
+        commands = settings.founding_commands
+        if settings.founders and why_not(newest, self.releases, self.releases) is None:
+            commands = (encode_command(RaiseLevel(newest)), *settings.founders, *commands)
+        if commands:
+            self._founding_index = self._propose_configuration(commands)
+
+    @property
+    def _is_founding(self) -> bool:
+        """Of a leader: the log lacks the first entries of the cluster, or its id."""
+        state = self.state
+        lacks_id = state.cluster_id is None or state.cluster_id != self.identity.cluster_id
+        return state.index < self._founding_index or (lacks_id and state.exchange.feature_level >= ID_LEVEL)
+
+    def _propose_cluster_id(self) -> None:
+        """A recovered cluster has its id already."""
+        if self.state.index >= self._founding_index:
+            cluster_id = self.identity.cluster_id or self.state.cluster_id or new_cluster_id(self._random)
+            self._founding_index = self.raft.propose_cluster_id(cluster_id)
+
+    @property
+    def _lacks_founders(self) -> bool:
+        """The feature level was raised in a cluster whose log has no nodes yet."""
+        exchange = self.state.exchange
+        return bool(self._settings.founders) and exchange.feature_level > 1 and not exchange.nodes
+
+    def _propose_configuration(self, commands: tuple[bytes, ...]) -> int:
+        first_sequence = self.state.exchange.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
+        run = RawRun(CONFIGURATION_ORIGIN, first_sequence, commands)
+        return self.raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
+
+    def _help_learners(self) -> None:
+        reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
+        is_needed = self.next_voters.needs_entry or any(report.role == "learner" for report in reports)
+        if is_needed and self._may_propose and self.raft.in_flight == 0:
+            # An entry that is committed without a node's help is what lets it vote.
+            self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
+
+    def _check_membership(self) -> None:
+        """A removed node learns it from the log, like every other."""
+        record = self.state.exchange.nodes.get(self._node_id)
+        if record is None or record.removed_at is None or self._node_id in self.raft.voters:
+            return
+        leaders_index = self._leaders_commit_index
+        # What the leader said before the removal does not tell whether the node was added again.
+        if leaders_index is not None and record.removed_at <= leaders_index <= self.raft.applied_index:
+            raise NodeRemovedError(
+                f"{self._node_id} was removed from the cluster at log index {record.removed_at}, so it stops; if it is "
+                f"to join again, run `raftbook cluster add-node {self._node_id} --peer-address {record.peer_address} "
+                f"--api-address {record.api_address}`, and start it"
+            )
+
+    def _change_voters(self) -> None:
+        """A leader brings the voters in line with the nodes in the log, one at a time (see membership.py)."""
+        nodes = self.state.exchange.nodes
+        if nodes:
+            # Those that were removed too, until they have read it.
+            self.raft.observers = nodes
+        self.next_voters = Step()
+        voters, wanted = self.raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
+        if not wanted or not self._may_propose or not self.raft.may_propose_voters:
+            return
+        if self._folder.journal.newest_list.voters is None and any(node not in voters for node in nodes):
+            # A node that joins need not know all founders.
+            self.raft.propose_voters(voters)
+            return
+        self.next_voters = step = next_step(self._node_id, voters, wanted, self.raft.followers())
+        if step.voters is not None:
+            self.raft.propose_voters(step.voters)
+        elif step.hands_over:
+            self.raft.hand_over(among=[peer for peer in self._voters_with_room if peer in wanted])
+
+    def _compare_digests(self) -> None:
+        self._digests.review(self.state.index, self.state.digest_at)
+        voters, leader = self.raft.voters, self.raft.leader
+        # A log that does not know its leader as a voter may be that of another cluster, and then its voters are wrong.
+        differs_from_stranger = leader not in voters and any(peer == leader for peer, *_ in self.differences)
+        if differs_from_stranger or self._digests.is_outvoted(voters):
+            index = min(difference.log_index for difference in self.differences)
+            peers = " and ".join(difference.peer for difference in self.differences)
+            raise StateDivergedError(
+                f"the state of {self._node_id} at log index {index} differs from the state of {peers}, so "
+                f"{self._node_id} stops and keeps the evidence; restore it with `raftbook node rebuild --config "
+                f"FILE --id {self._node_id}`"
+            )
+
+    @property
+    def differences(self) -> list[Difference]:
+        """Which peers have another state, as far as is known; there may be no majority yet that says who is wrong."""
+        return self._digests.differences
+
+    # Snapshots.
+
+    def snapshot_due(self) -> tuple[int, int] | None:
+        """(index, term) of the snapshot of the present state that should be written now, if one should.
+
+        None while the reserve is not whole: a snapshot must not take the room that the log needs.
+        """
+        index = self.raft.applied_index
+        is_due = (
+            self._turn_of(index) > self._turn_of(self._snapshot_index)
+            or self._folder.journal.size_bytes > self._settings.snapshot_log_bytes
+        )
+        return self.snapshot_point() if is_due and self.has_room_for_snapshots else None
+
+    def _turn_of(self, index: int) -> int:
+        """How many snapshots are due up to `index`. The voters take turns, each a part of `snapshot_entries` after
+        the one before: while one forks, and its child takes a processor, the others make a majority without it.
+        """
+        voters, interval = self.raft.voters, self._settings.snapshot_entries
+        offset = voters.index(self._node_id) * interval // len(voters) if self._node_id in voters else 0
+        return (index + offset) // interval
+
+    @property
+    def has_room_for_snapshots(self) -> bool:
+        """Where this turns false, a snapshot that is being written should be given up."""
+        return self.room.has_whole_reserve
+
+    def snapshot_point(self) -> tuple[int, int] | None:
+        """(index, term) of the present state; None where a snapshot of it is there already."""
+        index = self.raft.applied_index
+        if index <= self._snapshot_index:
+            return None
+        term = self._folder.journal.term_at(index)
+        assert term is not None
+        return index, term
+
+    @property
+    def _snapshot_index(self) -> int:
+        """Of the newest snapshot: this member wrote it, or a peer sent it, and then the log begins after it."""
+        return max(self._last_snapshot_index, self._folder.journal.base_index)
+
+    def encode_state(self) -> bytes:
+        """The present state as a snapshot's body, after a check of it. O(size), so not on the loop.
+
+        Raises StateDivergedError if it contradicts itself, as no log can have made it.
+        """
+        try:
+            self.state.exchange.check(trust_closed=True)
+        except AssertionError as error:
+            raise StateDivergedError(
+                f"the state of {self._node_id} at log index {self.state.index} is inconsistent: {error}; the "
+                "node stops and keeps the evidence; restore it with `raftbook node rebuild --config FILE "
+                f"--id {self._node_id}`"
+            ) from error
+        return self.state.to_snapshot()
+
+    def may_adopt(self, index: int) -> bool:
+        """Whether a majority is known to have had this member's state at `index`.
+
+        Until then a snapshot of it is not offered to any peer, and the log that it covers stays: a member whose memory
+        is wrong must not make its state the truth.
+        """
+        return self._digests.agreed_index(self.state.index, self.raft.voters) >= index
+
+    def snapshot_written(self, index: int) -> int:
+        """A snapshot at `index` is durable and adopted; returns the index up to which the log is to be compacted."""
+        self._last_snapshot_index = max(self._last_snapshot_index, index)
+        return self.raft.compact(index, self._settings.retain_log_bytes, self._settings.retain_entries)

@@ -1,0 +1,46 @@
+"""What a feature level allows, and whether all nodes know it. Pure.
+
+A node that does not know the level would stop as soon as it is raised.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from raftbook.cluster.replication.network.messages import Release
+from raftbook.errors import NotEnabledError
+from raftbook.vocabulary.command_bytes import first_level
+from raftbook.vocabulary.commands import FIRST_LEVELS, Command
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+BEFORE_LEVELS: Final = Release("", 1)
+"""Any release that does not tell its version."""
+
+
+def check_level(command: Command, feature_level: int) -> None:
+    """Raises NotEnabledError if the feature level of the cluster is too low for the command."""
+    if feature_level < NEWEST_LEVEL and feature_level < (needed := first_level(command)):
+        what = "this client_order_id" if needed == 2 and type(command) not in FIRST_LEVELS else "this command"
+        raise NotEnabledError(
+            f"the cluster has feature level {feature_level}, but {what} needs {needed}; when all nodes run this "
+            "release, raise it with `raftbook cluster upgrade`"
+        )
+
+
+def why_not(level: int, nodes: Iterable[str], releases: Mapping[str, Release]) -> str | None:
+    """Which of `nodes` may not know `level`, and what to do; None if all of them know it."""
+    silent = [node for node in nodes if node not in releases]
+    older = [
+        f"{node} runs {releases[node].version or 'a release without feature levels'}"
+        for node in nodes
+        if node in releases and releases[node].feature_level < level
+    ]
+    if older:
+        return f"{', '.join(older)}, which does not know feature level {level}; install a release that does"
+    if silent:
+        return (
+            f"{', '.join(silent)} may not know feature level {level}, since this node has not heard from there; start "
+            "what is missing, or ask the leader"
+        )
+    return None

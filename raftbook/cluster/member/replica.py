@@ -1,0 +1,91 @@
+"""The replicated state on this node, as the ordered log feeds it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from raftbook.cluster.intake import Intake
+from raftbook.cluster.replication.membership import Voters
+from raftbook.cluster.replication.ordered_log import ReplicatedState
+from raftbook.cluster.replication.sequencer import Sequencer
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.types import NO_ORIGIN
+
+
+class ReplicaObserver(Protocol):
+    """Who is told what the log does to the state."""
+
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        """An entry has been applied; `watermarks` are the state's, the last executed sequence of each origin.
+
+        The result may have executions of NO_ORIGIN, for which nobody waits.
+        """
+
+    def applied(self, index: int) -> None:
+        """Everything up to `index` is applied, or came with a snapshot."""
+
+    def decoded(self, state: StateMachine) -> None:
+        """`state`, of a snapshot from a peer, is perhaps the next that is `restored`. From any thread, and before
+        anything is applied to it: whatever takes long is better done now than then.
+        """
+
+    def restored(self, watermarks: Mapping[str, int]) -> None:
+        """The state was replaced by a snapshot: some executions happened without being seen here."""
+
+
+class Replica:
+    """A StateReplica: executes entries, frees the intake of what is done, and tells the observer.
+
+    Reports go out from here, so what they say is applied, hence committed, hence on the disks of a majority.
+    """
+
+    def __init__(
+        self,
+        state: StateMachine,
+        intake: Intake,
+        sequencer: Sequencer,
+        observer: ReplicaObserver,
+        on_long_work: Callable[[], None],
+    ) -> None:
+        """`on_long_work` is called now and then in the middle of a long entry. It must not read the state."""
+        self.state = state
+        self._intake = intake
+        self._sequencer = sequencer
+        self._observer = observer
+        self._on_long_work = on_long_work
+        self._begin_with_state()
+
+    def apply(self, index: int, entry: bytes) -> None:
+        result = self.state.apply(index, entry)
+        watermarks = self.state.exchange.watermarks
+        for run in result.runs:
+            if run.origin != NO_ORIGIN:
+                self._intake.advance(run.origin, watermarks[run.origin])
+        if result.is_cut:
+            self._sequencer.was_cut()
+        self._observer.executed(result, watermarks)
+        self._observer.applied(index)
+
+    def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
+        self.state.advance(index, voters, cluster_id)
+        self._observer.applied(index)
+
+    def decode(self, body: bytes) -> StateMachine:
+        state = StateMachine.from_snapshot(body, trust_closed=True)
+        self._observer.decoded(state)
+        return state
+
+    def restore(self, index: int, state: ReplicatedState) -> None:
+        assert isinstance(state, StateMachine)
+        self.state = state
+        assert self.state.index == index, f"the snapshot of entry {index} holds the state of {self.state.index}"
+        self._begin_with_state()
+        self._observer.restored(self.state.exchange.watermarks)
+        self._observer.applied(index)
+
+    def _begin_with_state(self) -> None:
+        self.state.exchange.journal.on_long_work = self._on_long_work
+        for origin, watermark in self.state.exchange.watermarks.items():
+            self._intake.advance(origin, watermark)

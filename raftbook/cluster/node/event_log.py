@@ -1,0 +1,175 @@
+"""What a node writes to its log about leaders, clocks and submissions."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.errors import RaftbookError
+from raftbook.formats.binary.orders import EncodedOrder, Submission
+from raftbook.formats.json.asset_units import largest_total, warning_of_asset
+from raftbook.vocabulary.commands import AddAsset
+from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.types import NO_ORIGIN
+
+_log = get_logger()
+
+
+class LeadershipLog:
+    """A line for every change of the leader. `changes` counts how often another node than before became leader."""
+
+    def __init__(self, node_id: str) -> None:
+        self.changes = 0
+        self._node_id = node_id
+        self._leader: str | None = None
+        """Who led at the last step."""
+        self._last_leader: str | None = None
+        """Who led last, where nobody does."""
+
+    def observe(self, raft: RaftNode) -> None:
+        """After every step: O(1) where nothing has changed."""
+        leader = raft.leader
+        if leader == self._leader:
+            return
+        if self._leader == self._node_id:
+            is_in_order = raft.is_handing_over or leader is not None
+            tell = _log.info if is_in_order else _log.warning
+            tell("this node leads no longer", term=raft.term, reason=raft.resignation)
+        self._leader = leader
+        if leader is not None:
+            _log.info("new leader", leader=leader, before=self._last_leader, term=raft.term)
+            self.changes += leader != self._last_leader
+            self._last_leader = leader
+
+
+TOLERANCE_S: Final = 1.0
+"""A clock that is further from the agreed one is wrong. With NTP they differ by milliseconds."""
+
+
+class ClockLog:
+    """A line when a clock turns wrong or right, and one when log time is ahead; to be told with every report.
+
+    What is seen only once is not logged: a machine that has slept knows the others' clocks only after it hears them.
+    """
+
+    def __init__(self) -> None:
+        self._seen: dict[str, float] = {}
+        self._told: dict[str, float] = {}
+        """By node whose clock is wrong: by how much, as the log has it."""
+        self._told_log_time = 0
+        self._log_time_was_ahead = False
+
+    def review_clocks(self, ahead_s: Mapping[str, float]) -> None:
+        """`ahead_s` says of each node how far its clock is ahead of the agreed one."""
+        for node_id, now_s in ahead_s.items():
+            lasts = abs(now_s - self._seen.get(node_id, now_s + TOLERANCE_S)) < TOLERANCE_S
+            told_s = self._told.get(node_id)
+            if lasts and told_s is not None and abs(now_s) < TOLERANCE_S / 2:
+                del self._told[node_id]
+                _log.info("clock is right again", clock_of=node_id)
+            elif lasts and abs(now_s) >= TOLERANCE_S and _is_news(told_s, now_s):
+                self._told[node_id] = now_s
+                # Of two clocks nobody knows which one is right.
+                whose = f"the machine of {node_id}" if len(ahead_s) > 2 else f"the machines of {' and '.join(ahead_s)}"
+                _log.warning(
+                    "clock is wrong", clock_of=node_id, ahead_s=round(now_s, 3), fix=f"check that NTP runs on {whose}"
+                )
+        self._seen = dict(ahead_s)
+
+    def review_log_time(self, log_time: int, ahead_s: float) -> None:
+        """Log time (ns) is so far ahead of the agreed clock."""
+        is_ahead = ahead_s >= TOLERANCE_S
+        if is_ahead and self._log_time_was_ahead and log_time > self._told_log_time:
+            self._told_log_time = log_time
+            _log.warning(
+                "log time is ahead of the clocks, since a wrong clock took it along",
+                ahead_s=round(ahead_s, 3),
+                until=f"{datetime.fromtimestamp(log_time // 1_000_000_000, UTC):%Y-%m-%dT%H:%M:%SZ}",
+                meanwhile="commands whose not_after is earlier are refused; all others are executed",
+            )
+        self._log_time_was_ahead = is_ahead
+
+
+def _is_news(told_s: float | None, now_s: float) -> bool:
+    """Whether a wrong clock differs from what the log has by more than a slow drift."""
+    return told_s is None or abs(now_s - told_s) >= max(TOLERANCE_S, abs(told_s) / 2)
+
+
+def log_refused_configuration(result: EntryResult) -> None:
+    """A cluster that is founded while a peer runs an earlier release does not know money. To be told of each entry."""
+    if not result.runs or result.runs[0].origin != CONFIGURATION_ORIGIN:
+        return
+    refused = [event for execution in result for event in execution.events if isinstance(event, Rejection)]
+    if refused:
+        _log.warning(
+            "the new cluster refused a part of its configuration, since a node ran an earlier release",
+            refused=len(refused),
+            log_index=result.log_index,
+            reason=refused[0].detail or refused[0].reason.value,
+            fix="install this release on all nodes, and run `raftbook cluster upgrade`; then add what is missing with "
+            "`raftbook asset add`, `raftbook instrument add` and `raftbook deposit`",
+        )
+
+
+def log_assets(assets: Sequence[AddAsset]) -> None:
+    """Says how much of each asset of the configuration there can be."""
+    if assets:
+        _log.info("largest totals of the assets", totals={one.asset: largest_total(one.decimals) for one in assets})
+    for asset, decimals, _ in assets:
+        if (warning := warning_of_asset(asset, decimals)) is not None:
+            _log.warning("an asset of the configuration has many decimals", asset=asset, detail=warning)
+
+
+_is_wanted = logging.getLogger(__name__).isEnabledFor
+
+
+# A submission's life, at level debug: taken, executed on every node, answered. Each line has its name, as
+# `origin/sequence` in reports, so it can be followed over all nodes. At any other level this costs no more than asking
+# for the level.
+
+
+def log_taken(origin: str, first_sequence: int, commands: Sequence[Submission]) -> None:
+    """The line also has the id of the request."""
+    if _is_wanted(logging.DEBUG):
+        for sequence, command in enumerate(commands, first_sequence):
+            kind = type(command.decoded() if isinstance(command, EncodedOrder) else command)
+            _log.debug("submission taken", submission=f"{origin}/{sequence}", command=kind.__name__)
+
+
+def log_refused(commands: Sequence[Submission], error: RaftbookError) -> None:
+    """Before they got names, so they have only that of their request."""
+    if _is_wanted(logging.DEBUG):
+        _log.debug("submissions refused", count=len(commands), code=error.code, error=str(error))
+
+
+def log_answered(reports: Sequence[Report], took_s: float) -> None:
+    if _is_wanted(logging.DEBUG):
+        for report in reports:
+            execution = report.execution
+            status = "pending" if execution is None else "accepted" if execution.accepted else "rejected"
+            submission, took_ms = f"{report.origin}/{report.sequence}", round(1e3 * took_s, 3)
+            _log.debug("submission answered", submission=submission, status=status, took_ms=took_ms)
+
+
+def log_executed(result: EntryResult) -> None:
+    if not _is_wanted(logging.DEBUG):
+        return
+    for execution in result:
+        if execution.origin != NO_ORIGIN:
+            reasons = [event.reason.value for event in execution.events if isinstance(event, Rejection)]
+            _log.debug(
+                "submission executed",
+                submission=f"{execution.origin}/{execution.sequence}",
+                log_index=execution.log_index,
+                accepted=execution.accepted,
+                **({} if execution.order is None else {"order_id": execution.order.order_id}),
+                **({"list_id": execution.orders[0].list_id} if execution.orders else {}),
+                **({"reason": reasons[0]} if reasons else {}),
+            )

@@ -1,0 +1,67 @@
+"""The feed on a node: it follows the replicated state, and tells those who deliver it when there is something new.
+
+Listeners hear of an execution in the second turn of the loop after it. Those who wait for their reports continue in
+that turn as well (the first one goes to `asyncio.wait`), and are answered first. Listeners hear of all new entries at
+once. While no listener is interested, the feed takes no turn of the loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from raftbook.records.feed import Feed
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
+
+
+class FeedKeeper:
+    """It hears what a ReplicaObserver does, and belongs to the node's loop. `feed` holds all that is applied."""
+
+    def __init__(
+        self, state: Callable[[], StateMachine], *, events_kept: int, run: Callable[[Callable[[], None]], None]
+    ) -> None:
+        """`state` gives the replicated state as it is now; `run` calls, and halts the node on what that raises."""
+        self._state = state
+        self._run = run
+        machine = state()
+        self.feed = Feed(machine.exchange, machine.index, events_kept=events_kept)
+        self._listeners: list[Callable[[], None]] = []
+        self._interests: list[Callable[[], bool]] = []
+        self._is_scheduled = False
+
+    def listen(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
+        """`listener` is called when there is something new, once for all that came in two turns of the loop.
+
+        `is_interested` is asked after each entry. If it says no, `listener` need not be called for that entry.
+        """
+        self._listeners.append(listener)
+        self._interests.append(is_interested)
+
+    # What the log tells.
+
+    def executed(self, result: EntryResult) -> None:
+        self.feed.apply(result)
+
+    def applied(self, index: int) -> None:
+        self.feed.advance(index)
+        self._schedule()
+
+    def restored(self) -> None:
+        machine = self._state()
+        self.feed.restore(machine.exchange, machine.index)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        for is_interested in self._interests:
+            if not self._is_scheduled and is_interested():
+                self._is_scheduled = True
+                asyncio.get_running_loop().call_soon(self._wait_a_turn)
+
+    def _wait_a_turn(self) -> None:
+        asyncio.get_running_loop().call_soon(self._run, self._tell)
+
+    def _tell(self) -> None:
+        self._is_scheduled = False
+        for listener in self._listeners:
+            listener()

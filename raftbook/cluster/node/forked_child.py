@@ -1,0 +1,154 @@
+"""Long work on the state as it is now, beside a node that goes on: a forked child has it as it was at the fork."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import signal
+import warnings
+from collections.abc import Callable, Iterable
+from typing import Final, NoReturn
+
+from raftbook.errors import NotReadyError, StateDivergedError, StorageError
+from raftbook.security.logs import traceback_of
+
+CHILD_DONE: Final = 0
+CHILD_FAILED: Final = 1
+CHILD_DIVERGED: Final = 2
+"""It found the state to be wrong (StateDivergedError)."""
+
+_STANDARD_ERROR: Final = 2
+KEPT_DESCRIPTOR: Final = 3
+_NICENESS: Final = 10
+_END_INTERVAL_S: Final = 0.01
+_LENGTH_BYTES: Final = 4
+_READ_BYTES: Final = 1 << 16
+
+
+def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
+    """The id of a process that does `work`, and ends with a `CHILD_…` code. Stalls for the fork alone.
+
+    It has no open descriptor but the standard ones and, as number 3, `keep`. The caller has to wait for its end.
+    Raises StorageError if the system has no room for another process.
+    """
+    # The child never collects garbage. It would run the finalizers of the parent's objects, and copy every shared page.
+    collects = gc.isenabled()
+    gc.disable()
+    try:
+        process_id = _fork()
+        if process_id == 0:
+            _work_and_exit(work, keep)
+    finally:
+        if collects:
+            gc.enable()
+    return process_id
+
+
+def _fork() -> int:
+    with warnings.catch_warnings():
+        # Python warns of forking with threads. The child takes no lock that another thread could hold: it computes,
+        # writes, and leaves without returning to the interpreter's shutdown.
+        warnings.simplefilter("ignore", DeprecationWarning)
+        try:
+            return os.fork()
+        except OSError as error:
+            raise StorageError(f"cannot start a process: {error}; raise the limit of processes (ulimit -u)") from error
+
+
+def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
+    code = CHILD_FAILED
+    try:
+        # A signal to all processes of a node is the node's to obey: it ends this one. Without this line Python would
+        # write to the node's loop as well, over a socket that is closed below, and print that it cannot.
+        signal.set_wakeup_fd(-1)
+        # Where processors are scarce, the nodes have them first.
+        os.nice(_NICENESS)
+        # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.
+        first_closed = KEPT_DESCRIPTOR
+        if keep is not None:
+            os.dup2(keep, KEPT_DESCRIPTOR)
+            first_closed += 1
+        os.closerange(first_closed, os.sysconf("SC_OPEN_MAX"))
+        work()
+        code = CHILD_DONE
+    except StateDivergedError as error:
+        code = CHILD_DIVERGED
+        os.write(_STANDARD_ERROR, f"{error}\n".encode(errors="backslashreplace"))
+    except Exception as error:  # noqa: BLE001 (whatever it is, standard error is all that is left to tell it)
+        os.write(_STANDARD_ERROR, traceback_of(error).encode(errors="backslashreplace"))
+    finally:
+        os._exit(code)
+
+
+async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -> bytes:
+    """What `compute` makes of the state as it is now, on the running loop.
+
+    Raises:
+        NotReadyError: it took longer than `timeout_s`, or the child failed.
+        StorageError: as in `fork_child`.
+    """
+    try:
+        async with asyncio.timeout(timeout_s):
+            return (await written_by_child(one() for one in (compute,)))[0]
+    except TimeoutError:
+        raise NotReadyError(
+            f"not finished after {timeout_s:g} s; the state is large, or the machine is overloaded"
+        ) from None
+
+
+async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
+    """All of `pieces`. A child iterates over them, so they are made from the state as it is now.
+
+    Raises NotReadyError if the child fails, and StorageError as `fork_child` does.
+    """
+    reading, writing = os.pipe()
+    try:
+        try:
+            process_id = fork_child(lambda: _write(pieces), keep=writing)
+        finally:
+            os.close(writing)
+        try:
+            return await _read(reading)
+        finally:
+            # Of no use any more; until its end is taken note of, its id is nobody else's.
+            os.kill(process_id, signal.SIGKILL)
+            _reap(process_id)
+    finally:
+        os.close(reading)
+
+
+def _write(pieces: Iterable[bytes]) -> None:
+    """Each piece comes after its length plus 1. A 0 says that all have come."""
+    with open(KEPT_DESCRIPTOR, "wb", closefd=False) as pipe:
+        pipe.writelines((len(piece) + 1).to_bytes(_LENGTH_BYTES) + piece for piece in pieces)
+        pipe.write(bytes(_LENGTH_BYTES))
+
+
+def _reap(process_id: int) -> None:
+    """Take note of a child's end, now or later. It uses a timer, since a task can be cancelled."""
+    if os.waitpid(process_id, os.WNOHANG)[0] == 0:
+        asyncio.get_running_loop().call_later(_END_INTERVAL_S, _reap, process_id)
+
+
+async def _read(descriptor: int) -> list[bytes]:
+    """Reads until the child has ended, a little in each turn of the loop."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    pieces: list[bytes] = []
+    rest = bytearray()
+    while True:
+        loop.add_reader(descriptor, readable.set)
+        try:
+            await readable.wait()
+        finally:
+            loop.remove_reader(descriptor)
+        readable.clear()
+        if not (data := os.read(descriptor, _READ_BYTES)):
+            break
+        rest += data
+        while _LENGTH_BYTES <= (end := _LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]) - 1) <= len(rest):
+            pieces.append(bytes(rest[_LENGTH_BYTES:end]))
+            del rest[:end]
+    if rest != bytes(_LENGTH_BYTES):
+        raise NotReadyError("the process that computes it failed; the node's log has the reason")
+    return pieces

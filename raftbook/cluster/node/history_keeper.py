@@ -1,0 +1,359 @@
+"""The history on a node: it hands what the log led to to a process of its own, and asks it.
+
+The loop only collects bytes, and sends them four times a second, or when somebody asks. What the process has not
+confirmed is kept, and sent again if the process has to be started again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import os
+import socket
+import subprocess
+from collections import deque
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final, Protocol, TypeVar
+
+import msgspec
+from structlog import get_logger
+
+from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.errors import NotReadyError
+from raftbook.records.history.confirmation import witnesses_in
+from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.messages import (
+    AgreedTime,
+    Answered,
+    Ask,
+    Confirmed,
+    Evidence,
+    Forget,
+    Found,
+    Frames,
+    FromHistory,
+    Kept,
+    Missing,
+    Notice,
+    Settings,
+    Supply,
+    Sync,
+    Synced,
+    Told,
+    Witness,
+    decode_from_history,
+    frame,
+)
+from raftbook.records.history.questions import Items, Question
+from raftbook.security.logs import traceback_of
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.execution import EntryResult
+
+_log = get_logger()
+_AnswerT = TypeVar("_AnswerT")
+
+_SEND_S: Final = 0.25
+_SEND_BYTES: Final = 1 << 20
+_MOST_WAITING_BYTES: Final = 256 << 20
+"""If the process has not confirmed so much, it is started again. Other nodes then have what it misses."""
+_RESTART_S: Final = 1.0
+_ENDS_OF_A_FAULT: Final = 2
+"""If the process ends so often in a row without keeping anything, the history counts as failing."""
+_SNAPSHOT_WAITS_S: Final = 60.0
+_READ_BYTES: Final = 1 << 20
+_STOP_S: Final = 5.0
+_WITNESSES: Final = 100
+_TELL_TIME_S: Final = 60.0
+"""How often the process gets the cluster's time. Each time, it removes what is older than `keep_days`."""
+_AWAIT_TIME_S: Final = 1.0
+"""The pause before the next attempt, if the node does not know the cluster's time."""
+
+
+class Process(Protocol):
+    def kill(self) -> None: ...
+    def wait(self) -> int: ...
+
+
+class HistoryKeeper:
+    """It hears what a ReplicaObserver does. All methods belong to the node's loop."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        state: Callable[[], StateMachine],
+        agreed_time: Callable[[], int | None],
+    ) -> None:
+        """`agreed_time` returns the cluster's time in nanoseconds, or None while the node cannot know it."""
+        self._settings = settings
+        self._state = state
+        self._agreed_time = agreed_time
+        self._time_timer: asyncio.TimerHandle | None = None
+        self._on_missing: Callable[[Missing], None]
+        self._index = self._told_index = state().index
+        # Since the last message:
+        self._results: list[EntryResult] = []
+        self._size_bytes = 0
+        self._has_changes = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._waiting: deque[tuple[int, bytes]] = deque()
+        """Messages that the process has not confirmed, with the log index of each."""
+        self._waiting_bytes = 0
+        self._asked: dict[int, tuple[bytes, asyncio.Future[msgspec.Raw]]] = {}
+        self._questions = 0
+        self._synced_index = 0
+        self._found: Found | None = None
+        """What the file had when the process began, until the log has come as far."""
+        self._beginnings = [(state().index, state().chain_digest)]
+        """The states that this node has started from, or got as snapshots."""
+        self._is_confirmed = False
+        """Whether the file has been found right since the node started."""
+        self._snapshot_waits: tuple[int, float] | None = None
+        """The index of a snapshot that waits for the history, and since when."""
+        self._has_asked_to_sync = False
+        self._trouble = ""
+        """Why the process that runs now cannot write."""
+        self._ends = 0
+        """How often the process has ended since it last kept something."""
+        self._process: Process | None = None
+        self._writer: asyncio.StreamWriter | None = None
+        self._running: asyncio.Task[None] | None = None
+        self._is_stopping = False
+
+    def start(self, on_missing: Callable[[Missing], None]) -> None:
+        """`on_missing` is to look for what other nodes have, and to call `supply`."""
+        self._on_missing = on_missing
+        self._running = asyncio.get_running_loop().create_task(self._run(), name="history")
+
+    async def stop(self) -> None:
+        """Returns when the process has kept what was told, and has ended."""
+        self._tell()
+        self._is_stopping = True
+        if self._running is None:
+            return
+        if self._writer is None:
+            self._running.cancel()
+        else:
+            self._writer.write_eof()
+        _, late = await asyncio.wait((self._running,), timeout=_STOP_S)
+        if late and self._process is not None:
+            self._process.kill()
+
+    @property
+    def fault(self) -> str | None:
+        """Why the history does not work, or None."""
+        if not self._trouble and self._ends >= _ENDS_OF_A_FAULT:
+            return f"its process has ended {self._ends} times in a row; the log of the node says why"
+        return self._trouble or None
+
+    # What the log tells.
+
+    def executed(self, result: EntryResult) -> None:
+        """An entry is applied. O(1)."""
+        if not self._has_changes and self._state().exchange.feature_level >= CHANGES_LEVEL:
+            self._tell()  # The entries before this one have a lower level.
+            self._has_changes = True
+        if result.runs:
+            self._results.append(result)
+            self._size_bytes += len(result.events)
+
+    def applied(self, index: int) -> None:
+        self._index = index
+        if self._found is not None and index >= self._found.index:
+            self._compare(self._found)
+        if self._size_bytes > _SEND_BYTES:
+            self._tell()
+        elif self._timer is None and self._results:
+            self._timer = asyncio.get_running_loop().call_later(_SEND_S, self._tell)
+
+    def restored(self) -> None:
+        """A snapshot has replaced the state: what led to it is missing."""
+        self._tell()
+        self._index = self._told_index = self._state().index
+        self._beginnings.append((self._index, self._state().chain_digest))
+        self._tell(is_due=True)
+        if self._found is not None:
+            self._compare(self._found)
+
+    def _tell(self, *, is_due: bool = False) -> None:
+        """Send what the log led to since the last time. `is_due`: also if that is nothing."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._index == self._told_index and not is_due:
+            return
+        state = self._state()
+        digest = state.chain_digest if state.index == self._index else b""
+        results, self._results, self._size_bytes = self._results, [], 0
+        events = sum(result.event_count for result in results), b"".join([result.events for result in results])
+        filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
+        message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes))
+        self._told_index = self._index
+        self._waiting.append((self._index, message))
+        self._waiting_bytes += len(message)
+        self._write(message)
+        if self._waiting_bytes > _MOST_WAITING_BYTES and self._process is not None:
+            self._waiting.clear()
+            self._waiting_bytes = 0
+            self._process.kill()
+
+    def _tell_time(self) -> None:
+        """Send the cluster's time now and at intervals. The time of the last entry stands still in a quiet market."""
+        time = self._agreed_time()
+        if time is not None:
+            self._write(frame(AgreedTime(time)))
+        pause_s = _AWAIT_TIME_S if time is None else _TELL_TIME_S
+        self._time_timer = asyncio.get_running_loop().call_later(pause_s, self._tell_time)
+
+    def _compare(self, found: Found) -> None:
+        """The file may be from another life of this node, such as one before a backup was restored."""
+        state = self._state()
+        is_final = state.index >= found.index
+        self._found = None if is_final else found
+        digest = state.digest_at(found.index) if found.digest else None
+        if digest == found.digest.hex() or (digest is None and is_final and self._is_confirmed):
+            self._write(frame(Confirmed(found)))
+        else:
+            self._tell()
+            may_have_steps = state.exchange.timetable.is_used
+            witnesses = heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
+            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
+
+    # Questions.
+
+    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
+        """The answer, which is of this `kind`. It is that of all that is applied now.
+
+        Raises NotReadyError if the history does not know all of that, or not in time. The search ends then, and also
+        if the caller is canceled.
+        """
+        self._tell()
+        self._questions += 1
+        number, message = self._questions, frame(Ask(self._questions, question))
+        answer: asyncio.Future[msgspec.Raw] = asyncio.get_running_loop().create_future()
+        self._asked[number] = message, answer
+        self._write(message)
+        try:
+            async with asyncio.timeout(timeout_s):
+                return msgspec.msgpack.decode(await answer, type=kind)
+        except TimeoutError:
+            reason = self.fault or "it is still catching up"
+            raise NotReadyError(f"the history of this node does not answer ({reason}); ask another node") from None
+        finally:
+            del self._asked[number]
+            if answer.cancelled():
+                self._write(frame(Forget(number)))
+
+    def has_synced(self, index: int) -> bool:
+        """Whether a snapshot at `index` may replace the log before it. If not, ask again.
+
+        The node can then start from that snapshot, and nothing is missing in the history. If the history is in
+        trouble, the log does not wait for it for long.
+        """
+        now = asyncio.get_running_loop().time()
+        if self._synced_index >= index:
+            return True
+        if self._snapshot_waits is None or self._snapshot_waits[0] != index:
+            self._snapshot_waits = index, now
+        if not self._has_asked_to_sync and self._writer is not None:
+            self._has_asked_to_sync = True
+            self._tell()
+            self._write(frame(Sync(index, bytes.fromhex(self._state().digest_at(index) or ""))))
+        return now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
+
+    def supply(self, missing: Missing, items: Items) -> None:
+        """Give the process the items that were found for its request `missing`."""
+        self._write(frame(Supply(missing, items)))
+
+    # The process.
+
+    def _write(self, message: bytes) -> None:
+        """What the process does not get now, it gets when it has started."""
+        if self._writer is not None and not self._is_stopping:
+            self._writer.write(message)
+
+    async def _run(self) -> None:
+        while True:
+            failure = ""
+            try:
+                await self._serve()
+            except Exception as error:  # noqa: BLE001 (whatever it is, orders do not depend on it)
+                failure = traceback_of(error)
+            if self._is_stopping:
+                return
+            self._trouble = ""
+            self._ends += 1
+            _log.error("the process of the history has ended, and is started again", error=failure)
+            await asyncio.sleep(_RESTART_S)
+
+    def _start_process(self, connection: socket.socket) -> Process:
+        """It takes a millisecond."""
+        settings, descriptor = msgspec.json.encode(self._settings).decode(), connection.fileno()
+        command = (*module_command("raftbook.records.history.process"), str(descriptor), settings, str(os.getpid()))
+        return subprocess.Popen(  # noqa: S603 (Python runs our own module)
+            command, stdin=subprocess.DEVNULL, pass_fds=(descriptor,), env=with_import_path(dict(os.environ))
+        )
+
+    async def _serve(self) -> None:
+        """Start the process, and hear what it says until it ends."""
+        own, other = socket.socketpair()
+        with other:
+            self._process = self._start_process(other)
+        try:
+            reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
+            for _, told in self._waiting:
+                self._writer.write(told)
+            self._tell(is_due=True)  # So that the process sees if its file lacks anything.
+            if self._settings.keep_days:
+                self._tell_time()
+            for asked, _ in self._asked.values():
+                self._writer.write(asked)
+            frames = Frames()
+            while data := await reader.read(_READ_BYTES):
+                for body in frames.feed(data):
+                    self._hear(decode_from_history(body))
+        finally:
+            if self._time_timer is not None:
+                self._time_timer.cancel()
+            (self._writer or own).close()
+            self._writer = self._found = None
+            self._has_asked_to_sync = False
+            self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
+            self._process.wait()
+
+    def _hear(self, message: FromHistory) -> None:
+        if isinstance(message, Answered):
+            self._is_confirmed = True
+            if message.number in self._asked and not (answer := self._asked[message.number][1]).done():
+                answer.set_result(message.answer)
+        elif isinstance(message, Kept):
+            self._ends = 0
+            while self._waiting and self._waiting[0][0] <= message.index:
+                self._waiting_bytes -= len(self._waiting.popleft()[1])
+        elif isinstance(message, Synced):
+            self._synced_index = message.index
+            self._is_confirmed |= message.index > 0
+            self._has_asked_to_sync = False
+        elif isinstance(message, Found):
+            self._compare(message)
+        elif isinstance(message, Notice):
+            _log.warning(message.event, **message.details)
+        elif isinstance(message, Missing):
+            self._on_missing(message)
+        else:
+            self._trouble = message.reason
+            if message.reason:
+                _log.warning("the history cannot be written; orders are executed all the same", reason=message.reason)
+            else:
+                _log.info("the history is written again")
+
+
+def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:
+    """The latest trades of each symbol and transfers of each account up to `time`. O(those in the state)."""
+    for book in state.exchange.books.values():
+        trades = witnesses_in(reversed(book.trades), may_have_steps=state.exchange.timetable.is_used)
+        yield from islice((trade for trade in trades if trade.time <= time), _WITNESSES)
+    for transfers in state.exchange.funds.transfers.values():
+        done = (one for one in reversed(transfers.values()) if one.reason is None and one.time <= time)
+        yield from (Witness(one.time, encode_plain(one.reference)) for one in islice(done, _WITNESSES))

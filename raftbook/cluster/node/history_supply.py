@@ -1,0 +1,160 @@
+"""What the history of a node misses, it gets from the other nodes.
+
+A node misses a part of the log after it got a snapshot, and all of it if its history was lost. It asks one node after
+the other, a page at a time. If none has the next part, it goes on with a gap, in which it has only the latest trades of
+its state. The history asks for its gaps again and again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+from structlog import get_logger
+
+from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.replication.network.messages import (
+    HISTORY_VERSION,
+    Hello,
+    HistoryPage,
+    HistoryRequest,
+    PeerTransport,
+)
+from raftbook.errors import NotReadyError
+from raftbook.records.history.items import place_of, trade_id_of
+from raftbook.records.history.messages import Missing
+from raftbook.records.history.questions import FindItems, Items
+from raftbook.records.history.store import compress
+from raftbook.state_machine import StateMachine
+
+_log = get_logger()
+
+ANSWER_TIMEOUT_S: Final = 10.0
+PATIENCE_S: Final = 10.0
+"""So long a node asks its peers in vain before it goes on without what is missing."""
+
+
+@dataclass(eq=False)
+class HistorySupply:
+    """All methods belong to the node's loop."""
+
+    _keeper: HistoryKeeper
+    _transport: PeerTransport
+    _peers: Callable[[], Collection[str]]
+    """The other nodes of the cluster."""
+    _state: Callable[[], StateMachine]
+    _clock: Callable[[], float]
+    _able: set[str] = field(default_factory=set)
+    """Peers whose release has a history."""
+    _missing: Missing | None = None
+    _logged_up_to: int = 0
+    _since: float = 0.0
+    """When something came last, or was missing first."""
+    _asked: tuple[str, float] | None = None
+    """Whom this node asks now, and since when."""
+    _unable: dict[str, int | None] = field(default_factory=dict)
+    """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
+    _answering: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+
+    def connected(self, peer: str, hello: Hello) -> None:
+        if hello.protocol_version >= HISTORY_VERSION:
+            self._able.add(peer)
+        else:
+            self._able.discard(peer)
+
+    # What this node misses.
+
+    def missing(self, missing: Missing) -> None:
+        """The history asks for the next part."""
+        if missing.is_urgent and missing.up_to > self._logged_up_to:
+            self._logged_up_to = missing.up_to
+            _log.info("the history gets what it misses from other nodes", after=missing.after, up_to=missing.up_to)
+        self._missing = missing
+        self._since = self._clock()
+        self._unable.clear()
+        self._ask()
+
+    def review(self) -> None:
+        """To be called every so often."""
+        if self._missing is None:
+            return
+        if self._asked is not None:
+            peer, asked_at = self._asked
+            if peer in self._transport.connected and self._clock() - asked_at < ANSWER_TIMEOUT_S:
+                return
+            self._unable[peer] = None
+        self._ask()
+
+    def answered(self, peer: str, page: HistoryPage) -> None:
+        missing = self._missing
+        if missing is None or self._asked is None or self._asked[0] != peer:
+            return
+        if (page.after, page.offset) != (missing.after, missing.offset) or page.through > missing.up_to:
+            return  # It answers an earlier request.
+        if page.complete_from > missing.after + 1:
+            self._unable[peer] = page.complete_from
+        elif page.through > missing.after or page.item_count:
+            self._supply(missing, Items(page.complete_from, page.through, page.item_count, page.items))
+            return
+        else:
+            self._unable[peer] = None
+        self._ask()
+
+    def _ask(self) -> None:
+        missing, connected = self._missing, self._transport.connected
+        assert missing is not None
+        self._asked = None
+        for peer in connected:
+            if peer in self._able and peer not in self._unable:
+                self._asked = peer, self._clock()
+                self._transport.send(peer, HistoryRequest(missing.after, missing.up_to, missing.offset))
+                return
+        lacking = {peer: begin for peer, begin in self._unable.items() if begin is not None}
+        without_history = {*connected} - self._able
+        may_help = {*self._peers()} - lacking.keys() - without_history
+        if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
+            self._unable.clear()  # They are asked again at the next review.
+            return
+        complete_from = min([missing.up_to + 1, *lacking.values()])
+        trades = []
+        if missing.is_urgent:
+            _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
+            trades = self._latest_trades(complete_from - 1)
+        self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades)))
+
+    def _latest_trades(self, up_to: int) -> list[bytes]:
+        """As many as follow each other without a gap. O(trades in the state)."""
+        books = self._state().exchange.books.values()
+        trades = sorted((trade_id_of(trade), trade) for book in books for trade in book.trades)
+        latest: list[bytes] = []
+        oldest_id = 0
+        for trade_id, trade in reversed(trades):
+            if place_of(trade).log_index <= up_to:
+                if latest and trade_id != oldest_id - 1:
+                    break
+                oldest_id = trade_id
+                latest.append(trade)
+        return latest[::-1]
+
+    def _supply(self, missing: Missing, items: Items) -> None:
+        self._missing = self._asked = None
+        self._keeper.supply(missing, items)
+
+    # What others miss.
+
+    def requested(self, peer: str, request: HistoryRequest) -> None:
+        """One request of each peer is answered at a time."""
+        if peer not in self._answering:
+            task = asyncio.get_running_loop().create_task(self._answer(peer, request))
+            self._answering[peer] = task
+            task.add_done_callback(lambda _: self._answering.pop(peer))
+
+    async def _answer(self, peer: str, request: HistoryRequest) -> None:
+        question = FindItems(*msgspec.structs.astuple(request))
+        with contextlib.suppress(NotReadyError):  # The peer asks another node.
+            items = await self._keeper.ask(question, Items, timeout_s=ANSWER_TIMEOUT_S)
+            self._transport.send(peer, HistoryPage(request.after, request.offset, *msgspec.structs.astuple(items)))

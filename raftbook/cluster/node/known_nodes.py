@@ -1,0 +1,124 @@
+"""Which nodes belong to the cluster: those that the log names. Before it names any, those of the configuration.
+
+After a restart, a node needs some time or a leader to apply its log. Until then it uses the nodes that it knew last.
+Its configuration need not name those that it needs for a majority.
+
+A node is dialled at its address in the log, and at that in the configuration: all machines may have moved at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.basics.file_names import NODES_NAME
+from raftbook.cluster.config.cluster import Address, Config, parse_address
+from raftbook.cluster.replication.network.messages import Binding
+from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk
+from raftbook.errors import ConfigError, StorageFullError
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.records import NodeRecord
+
+_NEW_FILE_NAME: Final = f"{NODES_NAME}.new"
+_decode: Final = msgspec.json.Decoder(tuple[int, list[NodeRecord]]).decode
+
+
+class KnownNodes(NamedTuple):
+    """`members` belong to the cluster now, `ids` have at some time. `peers` are those that this node connects to.
+
+    An observer connects to no other observer.
+    """
+
+    ids: frozenset[str]
+    members: tuple[NodeRecord, ...]
+    api_addresses: tuple[str, ...]
+    peers: Mapping[str, tuple[Address, ...]]
+    cluster_id: str | None = None
+
+
+def known_nodes(
+    config: Config,
+    node_id: str,
+    table: Mapping[str, NodeRecord],
+    binding: Binding | None = None,
+    voters: tuple[str, ...] = (),
+) -> KnownNodes:
+    """`table` is the one of the exchange, and `node_id` this node. O(nodes)."""
+    records = table or {
+        node.id: NodeRecord(node.id, node.peer_address, node.api_address, is_voter=not node.joins, added_at=0)
+        for node in config.nodes
+    }
+    members = tuple(record for record in records.values() if record.removed_at is None)
+    votes = any(record.is_voter for record in members if record.node_id == node_id)
+    configured = {node.id: node.peer for node in config.nodes}
+    # What the log says of the time before a recovery is about another cluster, which may still run. Those that vote
+    # belong to this one.
+    recovered_at = binding.since_index if binding is not None and binding.is_recovered else -1
+
+    def addresses_of(record: NodeRecord) -> tuple[Address, ...]:
+        is_of_this_cluster = record.added_at > recovered_at or record.node_id in voters
+        logged = _address_of(record.peer_address) if is_of_this_cluster else None
+        return tuple(dict.fromkeys(filter(None, (logged, configured.get(record.node_id)))))
+
+    return KnownNodes(
+        frozenset(records),
+        members,
+        tuple(record.api_address for record in members),
+        {
+            record.node_id: addresses_of(record)
+            for record in members
+            if record.node_id != node_id and (votes or record.is_voter)
+        },
+        None if binding is None else binding.cluster_id,
+    )
+
+
+def founders_of(config: Config, table: Mapping[str, NodeRecord]) -> tuple[str, ...]:
+    """Those that vote until the log has a list of voters. Once the log names them, no configuration changes that."""
+    first = min((record.added_at for record in table.values()), default=0)
+    named = tuple(record.node_id for record in table.values() if record.added_at == first)
+    return named or tuple(node.id for node in config.founders)
+
+
+def _address_of(text: str) -> Address | None:
+    """None if nothing can listen there: the log may hold a port above 65535."""
+    try:
+        return parse_address(text)
+    except ConfigError:
+        return None
+
+
+class KeptNodes(NamedTuple):
+    """The nodes in the exchange, as they were at a log index."""
+
+    log_index: int = 0
+    nodes: Mapping[str, NodeRecord] = {}
+
+    @classmethod
+    def read(cls, disk: ReadableDisk) -> KeptNodes:
+        """What `write` has left in the node's folder. Nothing, if the file is damaged or of a later release."""
+        try:
+            log_index, nodes = _decode(disk.read(NODES_NAME) if NODES_NAME in disk.names() else b"")
+        except msgspec.DecodeError:
+            return cls()
+        return cls(log_index, {node.node_id: node for node in nodes})
+
+    def newest(self, state: StateMachine) -> Mapping[str, NodeRecord]:
+        """These nodes, or those of the state if it has come as far."""
+        return state.exchange.nodes if state.index >= self.log_index else self.nodes
+
+    def write(self, disk: Disk) -> None:
+        """Replaces the file. On a full disk, the old one stays."""
+        if _NEW_FILE_NAME in disk.names():
+            disk.remove(_NEW_FILE_NAME)
+        try:
+            disk.create(_NEW_FILE_NAME)
+            rows = [node.row() for node in self.nodes.values()]
+            disk.append(_NEW_FILE_NAME, msgspec.json.encode((self.log_index, rows)))
+        except StorageFullError:
+            return
+        disk.sync(_NEW_FILE_NAME)
+        disk.rename(_NEW_FILE_NAME, NODES_NAME)
+        disk.sync_directory()

@@ -1,0 +1,223 @@
+"""Writes and syncs the write-ahead log: in a thread, or on the loop where member/lone_writes.py says so.
+
+It writes one batch at a time. Whatever waits meanwhile is the next batch, so the disk sets the pace and batches grow
+with load.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Protocol
+
+from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
+from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAheadLog
+
+
+class _Calls:
+    """Functions on their way from one thread to another, which waits at `reading`.
+
+    A pipe announces them, because Python releases the interpreter while it writes to one. A thread that is woken by a
+    queue, or by the loop's `call_soon_threadsafe`, finds the interpreter taken. With few processors, that costs half a
+    millisecond an order.
+    """
+
+    def __init__(self) -> None:
+        self.reading, self._writing = os.pipe()
+        self._waiting: deque[Callable[[], None]] = deque()
+
+    def put(self, call: Callable[[], None]) -> None:
+        self._waiting.append(call)
+        os.write(self._writing, b"!")
+
+    def take(self) -> Callable[[], None]:
+        """Waits until there is one."""
+        os.read(self.reading, 1)
+        return self._waiting.popleft()
+
+    def close(self) -> None:
+        os.close(self.reading)
+        os.close(self._writing)
+
+
+class Worker(Protocol):
+    """Does work beside the loop, one piece after the other."""
+
+    def start(self, on_failure: Callable[[BaseException], None]) -> None:
+        """`on_failure` is called on the loop with whatever a piece of work raises."""
+
+    def put(self, work: Callable[[], None]) -> None:
+        """For the loop: the worker calls `work` later."""
+
+    def tell(self, call: Callable[[], None]) -> None:
+        """For the work: the loop calls `call` later."""
+
+    def stop(self) -> None:
+        """Returns when all work is done."""
+
+
+class WorkerThread:
+    def start(self, on_failure: Callable[[BaseException], None]) -> None:
+        self._work, self._told = _Calls(), _Calls()
+        asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
+        # A daemon: a process that ends without `stop` has nothing more to promise.
+        self._writing_thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
+        self._writing_thread.start()
+
+    def put(self, work: Callable[[], None]) -> None:
+        self._work.put(work)
+
+    def tell(self, call: Callable[[], None]) -> None:
+        self._told.put(call)
+
+    def stop(self) -> None:
+        self._work.put(sys.exit)
+        self._writing_thread.join()
+        asyncio.get_running_loop().remove_reader(self._told.reading)
+        self._work.close()
+        self._told.close()
+
+    def _hear(self) -> None:
+        self._told.take()()
+
+    def _serve(self, on_failure: Callable[[BaseException], None]) -> None:
+        while True:
+            work = self._work.take()
+            try:
+                work()
+            except SystemExit:
+                return
+            except BaseException as error:  # noqa: BLE001 (whatever it is, the loop is told and halts the node)
+                self._told.put(partial(on_failure, error))
+
+
+@dataclass(eq=False)
+class LogWriter:
+    """Drives the write-ahead log's worker side in a thread of its own. All methods belong to the loop.
+
+    `on_synced` is called there as soon as a batch is on disk, and `on_written` before it, with the seconds that writing
+    and syncing took. An order waits for everything between `kick` and `on_synced`, so that is short: one call to the
+    thread and one back. After that call, the thread does not touch the disk until it gets more work.
+
+    The same thread measures the disk, since a file system that hangs must not hold up the loop. It does so when it is
+    asked to, and after a write that may have changed much. `on_measured` is called on the loop with what it found.
+
+    `on_worked` is called on the loop with the seconds that the work of a `call` took.
+    """
+
+    wal: WriteAheadLog
+    watch: DiskWatch
+    on_synced: Callable[[], None]
+    on_measured: Callable[[StorageFigures], None]
+    on_failure: Callable[[BaseException], None]
+    on_written: Callable[[Batch, float], None] = lambda _batch, _took_s: None
+    on_worked: Callable[[float], None] = lambda _took_s: None
+    worker: Worker = field(default_factory=WorkerThread)
+    clock: Callable[[], float] = time.monotonic
+    is_busy: bool = False
+    """The thread has work."""
+    _has_started: bool = False
+    _calls: list[Callable[[], None]] = field(default_factory=list)
+    _idle: asyncio.Future[None] | None = None
+    """Set by `close`, which waits for it."""
+
+    def kick(self) -> None:
+        """Start the next batch, if there is something to write and no other is under way."""
+        if self.is_busy:
+            return
+        if self._calls:
+            # First, since under load there is always a batch; it comes once a snapshot, and costs as much as one batch.
+            self._hand_over(partial(self._do, self._calls.pop(0)))
+            return
+        batch = self.wal.take_batch()
+        if batch is not None:
+            self._hand_over(partial(self._write, batch))
+        elif self._idle is not None and not self._idle.done():
+            self._idle.set_result(None)
+
+    def write_here(self, batch: Batch) -> float:
+        """Blocks the loop until the batch is on disk, and returns the seconds that this took. Calls nobody back."""
+        assert not self.is_busy
+        began_at = self.clock()
+        self.wal.write_unmarked(batch)
+        took_s = self.clock() - began_at
+        if self.watch.is_outdated(self.wal.size_bytes):
+            self.measure()
+        return took_s
+
+    def compact(self, index: int) -> None:
+        """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
+        self.call(lambda: self.wal.compact(index))
+
+    def mark(self) -> None:
+        """Write the MARK in the thread. While the thread hangs, only one such call waits."""
+        if self.wal.mark not in self._calls:
+            self.call(self.wal.mark)
+
+    def call(self, work: Callable[[], None]) -> None:
+        """Call `work` in the thread, then: to remove a large file, or to sync a small one, can take a while."""
+        self._calls.append(work)
+        self.kick()
+
+    def measure(self) -> None:
+        """Measure now, or after the work that is under way."""
+        if self.is_busy:
+            self.watch.is_due = True
+        else:
+            self._hand_over(partial(self._do, lambda: None))
+
+    async def close(self) -> None:
+        """Write what waits, then end the thread."""
+        await self._until_idle()
+        self._calls.append(self.wal.finish)
+        await self._until_idle()
+        self.worker.stop()
+
+    async def _until_idle(self) -> None:
+        self._idle = asyncio.get_running_loop().create_future()
+        self.kick()
+        await self._idle
+
+    def _hand_over(self, work: Callable[[], None]) -> None:
+        self.is_busy = True
+        if not self._has_started:
+            self._has_started = True
+            self.worker.start(self.on_failure)
+        self.worker.put(work)
+
+    def _written(self, batch: Batch, took_s: float, figures: StorageFigures | None) -> None:
+        self.is_busy = False
+        self.wal.mark_durable(batch)
+        if figures is not None:
+            self.on_measured(figures)
+        self.on_written(batch, took_s)
+        self.on_synced()
+        self.kick()
+
+    def _done(self, took_s: float, figures: StorageFigures) -> None:
+        self.is_busy = False
+        self.on_worked(took_s)
+        self.on_measured(figures)
+        self.kick()
+
+    # In the thread.
+
+    def _write(self, batch: Batch) -> None:
+        began_at = self.clock()
+        self.wal.write_batch(batch)
+        took_s, log_bytes = self.clock() - began_at, self.wal.size_bytes
+        figures = self.watch.measure(log_bytes) if self.watch.is_outdated(log_bytes) else None
+        self.worker.tell(partial(self._written, batch, took_s, figures))
+
+    def _do(self, work: Callable[[], None]) -> None:
+        began_at = self.clock()
+        work()
+        took_s = self.clock() - began_at
+        self.worker.tell(partial(self._done, took_s, self.watch.measure(self.wal.size_bytes)))

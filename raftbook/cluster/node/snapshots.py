@@ -1,0 +1,257 @@
+"""A node's snapshots: when one is begun, written, given up, and taken over from the leader.
+
+A forked child writes them. It has the state as it was at the fork, while the node goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, fork_child
+from raftbook.cluster.node.log_writer import LogWriter
+from raftbook.cluster.node.pulse import StallMeter, milliseconds
+from raftbook.cluster.replication.snapshot_transfer import Installation
+from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
+from raftbook.errors import StateDivergedError, StorageError, StorageFullError
+
+_log = get_logger()
+
+RETRY_S: Final = 10.0
+"""After a snapshot that failed."""
+
+TIME_LIMIT_S: Final = 600.0
+"""About a hundred times what a million resting orders take."""
+
+_STOP_S: Final = 1.0
+_STOP_INTERVAL_S: Final = 0.002
+
+
+@dataclass(slots=True)
+class _Child:
+    process_id: int
+    index: int
+    term: int
+    started_at: float
+    is_abandoned: bool = False
+
+
+@dataclass(eq=False)
+class SnapshotWriter:
+    """Writes snapshots in a forked child. `poll` from the loop tells when one is done; nothing here waits for a child.
+
+    One that takes longer than `time_limit_s` is ended, since no other can begin before. `clock` gives seconds.
+    """
+
+    store: SnapshotStore
+    time_limit_s: float = TIME_LIMIT_S
+    clock: Callable[[], float] = time.monotonic
+    fork_cpu_s: float = 0.0
+    """Processor time that the last fork took on the loop. It grows with the memory that is shared."""
+    took_s: float = 0.0
+    """How long the last child took that wrote one; as exactly as `poll` is called often."""
+    _child: _Child | None = None
+    _written: tuple[int, int] | None = None
+    """(index, term) of a snapshot that is on disk, and not the store's newest yet."""
+
+    @property
+    def is_busy(self) -> bool:
+        return self._child is not None or self._written is not None
+
+    def start(self, index: int, term: int, encode: Callable[[], bytes]) -> None:
+        """Fork a child that writes `encode()` as the snapshot at `index`. Raises StorageError as `fork_child` does."""
+        assert not self.is_busy
+        started_at, cpu_began_at = self.clock(), time.thread_time()
+        try:
+            process_id = fork_child(lambda: self.store.write(index, term, encode()))
+        except StorageError as error:
+            raise StorageError(f"the snapshot of entry {index} could not be started: {error}") from error
+        self.fork_cpu_s = time.thread_time() - cpu_began_at
+        self._child = _Child(process_id, index, term, started_at)
+
+    def poll(self, may_adopt: Callable[[int], bool]) -> SnapshotInfo | None:
+        """The snapshot that has just become the store's newest, or None.
+
+        That happens once it is written and `may_adopt(index)` allows it. Older ones stay on disk (`superseded`).
+
+        Raises:
+            StorageError: the child failed, or took too long.
+            StateDivergedError: it found the state to contradict itself.
+        """
+        if self._child is not None:
+            self._look_after(self._child)
+        if self._written is None or not may_adopt(self._written[0]):
+            return None
+        written, self._written = self._written, None
+        return self.store.accept(*written)
+
+    def _look_after(self, child: _Child) -> None:
+        took_s = self.clock() - child.started_at
+        finished, status = os.waitpid(child.process_id, os.WNOHANG)
+        if finished == 0:
+            if took_s > self.time_limit_s:
+                os.kill(child.process_id, signal.SIGKILL)
+            return
+        self._child = None
+        code = os.waitstatus_to_exitcode(status)
+        if code == CHILD_DONE:
+            # Also of one that was told to end too late: what it wrote is whole.
+            self.took_s = took_s
+            self._written = (child.index, child.term)
+            return
+        self.store.drop_unfinished(child.index, child.term, child.process_id)
+        if code == CHILD_DIVERGED:
+            raise StateDivergedError(
+                f"the state at log index {child.index} is inconsistent; the previous log line has the "
+                "details. Restore this node from its peers with `raftbook node rebuild`"
+            )
+        if child.is_abandoned:
+            return
+        if took_s > self.time_limit_s:
+            raise StorageError(
+                f"the snapshot of entry {child.index} was not written within {self.time_limit_s:g} s, so "
+                "its process was stopped; check whether the disk hangs or the machine is overloaded"
+            )
+        raise StorageError(f"the process that wrote the snapshot of entry {child.index} failed with exit code {code}")
+
+    def abandon(self) -> bool:
+        """End a child that is still writing, for the room that its file takes; True where there was one to end.
+
+        The file goes when the child is gone, at a later `poll`: one that hangs in the disk may take long to end.
+        """
+        if self._child is None or self._child.is_abandoned:
+            return False
+        self._child.is_abandoned = True
+        os.kill(self._child.process_id, signal.SIGKILL)
+        return True
+
+    def stop(self) -> None:
+        """End a child that is still writing; its half-written file is removed at the next start."""
+        child, self._child = self._child, None
+        if child is None:
+            return
+        os.kill(child.process_id, signal.SIGKILL)
+        deadline = time.monotonic() + _STOP_S
+        while os.waitpid(child.process_id, os.WNOHANG)[0] == 0 and time.monotonic() < deadline:
+            time.sleep(_STOP_INTERVAL_S)
+
+
+def prepare(installation: Installation, on_done: Callable[[Installation, Exception | None], None]) -> None:
+    """Prepare a snapshot from a peer in a thread of its own: it takes seconds, and the log goes on.
+
+    `on_done` is called on the loop, with what went wrong.
+    """
+    loop = asyncio.get_running_loop()
+
+    def work() -> None:
+        failure = None
+        try:
+            installation.prepare()
+        except Exception as error:  # noqa: BLE001 (the loop is told, whatever it is)
+            failure = error
+        # If the node has stopped meanwhile, its loop is closed.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(on_done, installation, failure)
+
+    # A daemon, since a node that leaves does not wait for it.
+    threading.Thread(target=work, name="snapshot-installer", daemon=True).start()
+
+
+@dataclass(eq=False)
+class NodeSnapshots:
+    """All methods belong to the node's loop."""
+
+    member: Member
+    writer: SnapshotWriter
+    log_writer: LogWriter
+    is_in_history: Callable[[int], bool]
+    """A snapshot at an index is not used before this allows it."""
+    stalls: StallMeter
+    run: Callable[[Callable[[], None]], None]
+    """Calls an action on the loop, and halts the node if that raises."""
+    _installing: Installation | None = None
+    _stopped: bool = False
+    _not_before: float = float("-inf")
+    _written: SnapshotInfo | None = None
+    """It is in place, and not told yet."""
+
+    def review(self) -> None:
+        """Begin one when the log has grown long since the last one; compact the log when it is written.
+
+        Raises StateDivergedError if the state contradicts itself.
+        """
+        try:
+            info = self.writer.poll(lambda index: self.member.may_adopt(index) and self.is_in_history(index))
+            if info is not None:
+                self.log_writer.compact(self.member.snapshot_written(info.index))
+                self._remove_superseded()
+                self._written = info
+            due = self.member.snapshot_due()
+            if due is not None and not self.writer.is_busy and self.writer.clock() >= self._not_before:
+                self.stalls.take_recent_s()
+                self.writer.start(*due, self.member.encode_state)
+        except StorageError as error:
+            _log.error("snapshot failed; the node will try again soon", error=str(error), retry_s=RETRY_S)
+            self._not_before = self.writer.clock() + RETRY_S
+
+    def tell(self) -> None:
+        """One that has been written, a turn of the timer later, so that the longest stall is that of the whole."""
+        info, self._written = self._written, None
+        if info is not None:
+            _log.info(
+                "snapshot written",
+                index=info.index,
+                size_bytes=info.size_bytes,
+                fork_cpu_ms=milliseconds(self.writer.fork_cpu_s),
+                took_s=round(self.writer.took_s, 3),
+                longest_stall_ms=milliseconds(self.stalls.take_recent_s()),
+            )
+
+    def give_up_if_room_is_needed(self) -> None:
+        if not self.member.has_room_for_snapshots and self.writer.abandon():
+            _log.warning("stopped writing a snapshot, because the log needs the disk space")
+
+    def install_if_due(self) -> None:
+        """Begin to prepare one that has come from the leader."""
+        installation = self.member.raft.installation
+        if installation is not None and installation is not self._installing:
+            self._installing = installation
+            prepare(installation, self._prepared)
+
+    def _prepared(self, installation: Installation, failure: Exception | None) -> None:
+        if not self._stopped:
+            self.run(lambda: self._install(installation, failure))
+
+    def _install(self, installation: Installation, failure: Exception | None) -> None:
+        """Raises whatever `failure` halts the node: all but what another transfer can put right."""
+        index = installation.info.index
+        if failure is None:
+            self.member.raft.install(installation)
+            self._remove_superseded()
+            _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
+        elif installation.may_be_repeated(failure):
+            self.member.raft.installation_failed(installation, lacks_room=isinstance(failure, StorageFullError))
+            _log.error(
+                "a snapshot from a peer was discarded; the peer has to send it again", index=index, error=str(failure)
+            )
+        else:
+            raise failure
+
+    def _remove_superseded(self) -> None:
+        superseded = self.writer.store.superseded()
+        self.log_writer.call(lambda: self.writer.store.remove(superseded))
+
+    def stop(self) -> None:
+        """End a child that is still writing; nothing is installed any more."""
+        self._stopped = True
+        self.writer.stop()

@@ -1,0 +1,387 @@
+"""Backups: a consistent copy of a node's folder, made while the node may run, and checked.
+
+A backup has the log segments, snapshots, `nodes.json` and `history/` of the node, and the manifest `backup.json`. The
+manifest is created first, empty and as `backup.unfinished`. It gets its content and its name last. So a folder with
+`backup.json` is a whole backup, also after a crash. The node's `signing.key` is left out.
+
+**One moment.** A read transaction fixes the state of the history. Then the log is opened (node_folder.py).
+The history gets only entries of the log, and a snapshot waits for the history. So the history nearly always ends
+between the newest snapshot and the end of the log. If it does not, both are opened again.
+
+**Not behind.** The folder alone cannot show that the cluster has gone on, so the caller asks the other nodes. The log
+must know itself to be committed as far as they say. Its length would not do: a leader that is cut off still appends.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import secrets
+import shutil
+import sqlite3
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
+from raftbook.cluster.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
+from raftbook.cluster.offline.stored_node import StoredNode
+from raftbook.cluster.replication.storage.disk import ReadableDisk, sync_bytes, sync_names
+from raftbook.errors import (
+    DamagedLogError,
+    DataFolderError,
+    LogConflictError,
+    StateDivergedError,
+    StorageError,
+    StorageFullError,
+)
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.store import read_digest, read_extent
+
+_VERSION: Final = 1
+_ATTEMPTS: Final = 10
+_PAUSE_S: Final = 0.1
+_CATCH_UP_S: Final = 0.3
+"""The pause for a node that is behind. A node writes down its commit index four times a second."""
+_PIECE_BYTES: Final = 1 << 20
+_PIECE_PAGES: Final = 1_024
+_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+_OTHER_NODE: Final = "back up another node"
+
+
+class CheckedHistory(msgspec.Struct, frozen=True):
+    """The history ends at `last_index`. A node adds later entries from its log.
+
+    `gaps` has the first and the last log index of each missing part. If the history ends before the newest snapshot,
+    the entries in between are a gap too, since a node starts from that snapshot. From `complete_from` on, nothing is
+    missing; it is 0 if nothing is missing at all.
+    """
+
+    complete_from: int
+    last_index: int
+    gaps: tuple[tuple[int, int], ...]
+
+
+class Checked(msgspec.Struct, frozen=True):
+    """The result of replaying a backup. `digest` is that of the chain at `log_index`.
+
+    The log does not say whether its last entries are committed. `snapshot_index` is 0 without a snapshot. `history` is
+    None if the node has none, and `cluster_id` if it knows none.
+    """
+
+    cluster: str
+    node: str
+    log_index: int
+    digest: str
+    snapshot_index: int
+    history: CheckedHistory | None
+    cluster_id: str | None = None
+
+
+class Checksum(msgspec.Struct, frozen=True):
+    size_bytes: int
+    sha256: str
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """`created_at` is when the backup began, in nanoseconds since the epoch. `files` are by path within the backup."""
+
+    version: int
+    backup_id: str
+    created_at: int
+    checked: Checked
+    files: dict[str, Checksum]
+
+
+class _HistoryState(NamedTuple):
+    extent: Extent
+    digest: bytes
+
+
+def create_backup(
+    folder: Path, target: Path, cluster: str, node_id: str, ask_cluster: Callable[[StoredNode], int] = lambda _: 0
+) -> Manifest:
+    """Copies the folder of this node to `target`, which is new or empty, and checks the copy. O(bytes).
+
+    If it fails, it removes what it has written. `ask_cluster` returns the log index that the copy must reach.
+
+    Raises:
+        DataFolderError: `target` is not empty, `folder` is not that of this node, or the node has not caught up.
+        StateDivergedError, LogConflictError, DamagedLogError, SnapshotError: the node's files are not fit for a backup.
+        StorageError: a disk refuses. StorageFullError if the one of `target` is full.
+    """
+    created_at = time.time_ns()
+    with _explained(target):
+        if not folder.is_dir():
+            raise DataFolderError(f"there is no folder {folder}; run this where {node_id} runs, with its --data-dir")
+        if target.resolve().is_relative_to(folder.resolve()):
+            raise DataFolderError(f"{target} is within the folder of {node_id}; give a folder elsewhere")
+        with _claimed(target):
+            _copy(folder, target, cluster, node_id, ask_cluster)
+            checked = _check(target, folder)
+            _refuse_halted(folder)  # The node may have noticed it meanwhile.
+            manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
+            _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
+            _sync_folder(target)
+            (target / UNFINISHED_NAME).rename(target / MANIFEST_NAME)
+            _sync_folder(target)
+    return manifest
+
+
+def verify_backup(backup: Path) -> Manifest:
+    """Compares the files with the manifest, and replays the log again. Changes nothing. O(bytes).
+
+    Raises:
+        DataFolderError: it is not a finished backup, or one of a later release.
+        DamagedLogError: a file is missing, was added or has changed.
+        StorageError: a file cannot be read.
+    """
+    with _explained(backup):
+        manifest, found = _read_manifest(backup), _checksums(backup)
+        for name in sorted({*found, *manifest.files}):
+            if found.get(name) != manifest.files.get(name):
+                fault = "is missing" if name not in found else "has changed" if name in manifest.files else "was added"
+                raise DamagedLogError(f"{backup / name} {fault} since the backup was made; use another backup")
+        if _check(backup, backup) != manifest.checked:
+            raise DamagedLogError(f"the files in {backup} do not hold what {MANIFEST_NAME} says; use another backup")
+    return manifest
+
+
+def _read_manifest(backup: Path) -> Manifest:
+    path = backup / MANIFEST_NAME
+    if not path.is_file():
+        fault = "is a backup that was not finished" if (backup / UNFINISHED_NAME).exists() else "is not a backup"
+        raise DataFolderError(f"{backup} {fault}: it has no {MANIFEST_NAME}; make one with `raftbook backup`")
+    try:
+        document = msgspec.json.decode(path.read_bytes(), type=dict)
+        if document.get("version", _VERSION) != _VERSION:
+            raise DataFolderError(f"{path} has the version {document['version']!r}; use the release that wrote it")
+        return msgspec.convert(document, Manifest)
+    except msgspec.DecodeError as error:
+        raise DamagedLogError(f"{path} is damaged ({error}); use another backup") from error
+
+
+# Copying.
+
+
+@contextmanager
+def _claimed(target: Path) -> Iterator[None]:
+    """Makes `target` a private folder with an unfinished manifest. Empties it again if the block fails."""
+    made = [folder for folder in (target, *target.parents) if not folder.exists()]
+    if not made and (not target.is_dir() or any(target.iterdir())):
+        raise DataFolderError(f"{target} exists, and is not an empty folder; give a new or empty folder")
+    target.mkdir(mode=0o700, parents=True, exist_ok=True)
+    target.chmod(0o700)
+    (target / UNFINISHED_NAME).touch(mode=0o600, exist_ok=False)  # Of two backups into one folder, one fails here.
+    try:
+        for folder in (target, *(folder.parent for folder in made)):
+            _sync_folder(folder)
+        yield
+    except BaseException:
+        with suppress(OSError):  # Report the original error, not one from cleaning up.
+            (target / MANIFEST_NAME).unlink(missing_ok=True)
+            for path in sorted(target.iterdir(), key=lambda path: path.name == UNFINISHED_NAME):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            if made:
+                target.rmdir()
+        raise
+
+
+def _copy(folder: Path, target: Path, cluster: str, node_id: str, ask_cluster: Callable[[StoredNode], int]) -> None:
+    _refuse_halted(folder)
+    if (folder / NODES_NAME).exists():  # It comes first, so that it is not ahead of the log.
+        _write(target / NODES_NAME, [(folder / NODES_NAME).read_bytes()])
+    with _one_moment(folder, ask_cluster) as (node, history, commit_index):
+        if node.identity is not None and (node.identity.cluster, node.identity.node_id) != (cluster, node_id):
+            raise DataFolderError(
+                f"{folder} belongs to {node.identity.node_id} of cluster {node.identity.cluster}, not to {node_id} of "
+                f"{cluster}; check --config, --id and --data-dir"
+            )
+        if not node.is_voter:
+            raise DataFolderError(
+                f"{node_id} is not known to have caught up with its cluster, so its log may lack accepted orders; "
+                f"{_OTHER_NODE}, or try again when {node_id} has caught up. An observer counts as caught up only after "
+                "the cluster has executed a command since it joined"
+            )
+        if node.known_committed_index < commit_index:
+            raise DataFolderError(
+                f"{node_id} is behind its cluster, so no backup was made: it has the log up to entry "
+                f"{node.known_committed_index:,}, but the cluster has committed entry {commit_index:,}; {_OTHER_NODE}, "
+                f"or try again when {node_id} has caught up. `raftbook cluster status` shows why it lags"
+            )
+        if history is not None:
+            _copy_history(history, folder / HISTORY_PATH, target / HISTORY_PATH)
+            history.close()  # The node's write-ahead file grows while this transaction lasts.
+        for name in node.disk.names():
+            _write(target / name, _pieces(node.disk, name))
+
+
+@contextmanager
+def _one_moment(
+    folder: Path, ask_cluster: Callable[[StoredNode], int]
+) -> Iterator[tuple[StoredNode, sqlite3.Connection | None, int]]:
+    """Opens the log and the history as they are at one moment. Also yields the commit index of the cluster.
+
+    Tries again if the history ends outside the log, or if the log is not committed that far yet.
+    """
+    path, commit_index = folder / HISTORY_PATH, None
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        with ExitStack() as opened:
+            history, state = opened.enter_context(_history_at(path, path))
+            node = opened.enter_context(StoredNode.open(folder))
+            _refuse_damaged(node, folder)
+            if commit_index is None:
+                commit_index = ask_cluster(node)
+            is_behind = node.known_committed_index < commit_index
+            fits = state is None or _snapshot_index(node) <= state.extent.index <= node.end_index
+            if (fits and not is_behind) or not attempts_left:
+                yield node, history, commit_index
+                return
+        time.sleep(_CATCH_UP_S if is_behind else _PAUSE_S)
+
+
+def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None:
+    """The copy is one file, without a write-ahead file."""
+    path.parent.mkdir(mode=0o700)
+    path.touch(mode=0o600)
+    try:
+        with closing(sqlite3.connect(path, isolation_level=None)) as copy:
+            copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
+            history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)  # Ctrl-C works between two pieces.
+            copy.execute("PRAGMA journal_mode=DELETE")
+    except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) from error
+        raise StorageError(f"cannot copy {source} to {path}: {error}; check both disks and their room") from error
+    with path.open("rb+") as file:
+        sync_bytes(file.fileno())
+    _sync_folder(path.parent)
+
+
+def _pieces(disk: ReadableDisk, name: str) -> Iterator[bytes]:
+    for offset in range(0, disk.size(name), _PIECE_BYTES):
+        yield disk.read(name, offset, _PIECE_BYTES)
+
+
+def _write(path: Path, pieces: Iterable[bytes]) -> None:
+    path.touch(mode=0o600)
+    with path.open("wb") as file:
+        file.writelines(pieces)
+        file.flush()
+        sync_bytes(file.fileno())
+
+
+def _sync_folder(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync_names(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def _explained(backup: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno in _NO_ROOM:
+            raise StorageFullError(
+                f"the disk of {backup} has no room for the backup; make room, or give a folder on another disk"
+            ) from error
+        raise StorageError(
+            f"cannot use {error.filename or backup}: {error.strerror}; check the path, the disk and your permissions"
+        ) from error
+
+
+# Checking.
+
+
+def _check(copy: Path, source: Path) -> Checked:
+    """Reads all of `copy`, and replays it from its newest snapshot. Errors name `source`, where the files came from."""
+    with _history_at(copy / HISTORY_PATH, source / HISTORY_PATH) as (connection, history):
+        if connection is not None:
+            (verdict,) = connection.execute("PRAGMA integrity_check(1)").fetchone()
+            if verdict != "ok":
+                raise sqlite3.DatabaseError(" ".join(verdict.split()))
+    with StoredNode.open(copy) as node:
+        node.verify_snapshots()
+        _refuse_damaged(node, source)
+        assert node.identity is not None, "only a damaged log has no identity"
+        replay, snapshot_index = node.replay(), _snapshot_index(node)
+        _refuse_damaged(node, source)  # The replay may have skipped a snapshot.
+        state, checked = replay.state, None
+        if history is not None:
+            if history.extent.index > replay.end_index:
+                raise DataFolderError(
+                    f"the history in {source} has entry {history.extent.index}, but the log ends with entry "
+                    f"{replay.end_index}; start the node and let it catch up, or {_OTHER_NODE}"
+                )
+            entries = iter(replay)
+            while state.index < history.extent.index:
+                next(entries)
+            if state.index == history.extent.index and history.digest not in (b"", state.chain_digest):
+                raise DamagedLogError(
+                    f"the history in {source} belongs to another log; start the node, which builds it anew, or "
+                    f"{_OTHER_NODE}"
+                )
+            extent = history.extent.skipped(max(history.extent.index, snapshot_index))
+            gaps = tuple((gap.after + 1, gap.up_to) for gap in extent.gaps)
+            checked = CheckedHistory(extent.complete_from, history.extent.index, gaps)
+        digest = replay.finish().chain_digest.hex()
+        cluster_id = state.cluster_id if node.binding is None else node.binding.cluster_id
+        return Checked(*node.identity, state.index, digest, snapshot_index, checked, cluster_id)
+
+
+@contextmanager
+def _history_at(path: Path, source: Path) -> Iterator[tuple[sqlite3.Connection | None, _HistoryState | None]]:
+    """Yields a read transaction and the state of the history. Both are None without a file. Errors name `source`."""
+    if not path.exists():
+        yield None, None
+        return
+    try:
+        with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as history:
+            history.execute("BEGIN")
+            yield history, _HistoryState(read_extent(history), read_digest(history))
+    except sqlite3.OperationalError as error:
+        raise StorageError(f"cannot read {source}: {error}; check your permissions, and try again") from error
+    except (sqlite3.DatabaseError, msgspec.DecodeError) as error:
+        raise DamagedLogError(f"{source} is damaged ({error}); {_OTHER_NODE}") from error
+
+
+def _snapshot_index(node: StoredNode) -> int:
+    return node.snapshots[-1].index if node.snapshots else 0
+
+
+def _refuse_damaged(node: StoredNode, source: Path) -> None:
+    if node.problems:
+        problem = node.problems[0].replace(str(node.folder / "_")[:-1], str(source / "_")[:-1])
+        raise DamagedLogError(f"{source} is damaged, so {_OTHER_NODE}: {problem}")
+
+
+def _refuse_halted(folder: Path) -> None:
+    if (folder / EVIDENCE_NAME).exists():
+        raise StateDivergedError(
+            f"the state of this node differed from that of its peers ({folder / EVIDENCE_NAME} has the evidence); "
+            f"{_OTHER_NODE}"
+        )
+    if (folder / CONFLICT_NAME).exists():
+        raise LogConflictError(
+            f"this node stopped because another node has a different log ({folder / CONFLICT_NAME} says more); "
+            f"{_OTHER_NODE}, or delete that file if this log is the right one"
+        )
+
+
+def _checksums(backup: Path) -> dict[str, Checksum]:
+    """The checksums of all files except the manifest."""
+    found = {}
+    for path in sorted(backup.rglob("*")):
+        name = path.relative_to(backup).as_posix()
+        if name not in (MANIFEST_NAME, UNFINISHED_NAME) and not path.is_dir():
+            with path.open("rb") as file:
+                found[name] = Checksum(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
+    return found

@@ -1,0 +1,125 @@
+"""Entries, replayed states and a whole folder as JSON objects, ready for `json_format.dumps`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from raftbook.formats.json import Json, command_to_json, event_to_json
+from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
+from raftbook.vocabulary.types import NO_ORIGIN
+
+if TYPE_CHECKING:
+    from raftbook.cluster.offline.log_entry import LogEntry, Replay
+    from raftbook.cluster.offline.stored_node import StoredNode
+    from raftbook.vocabulary.execution import Execution
+    from raftbook.vocabulary.records import Instrument
+
+
+def entry_to_json(entry: LogEntry) -> Json:
+    """An entry with its commands as they were sent. Bytes that are not a valid command only have a `detail`.
+
+    `commands[].command` has the form that the command line accepts, unless it is one of a session.
+    """
+    decoded = entry.decode()
+    json: Json = {"log_index": entry.log_index, "term": entry.term, "kind": decoded.kind.value}
+    if decoded.timestamp is not None:
+        json["timestamp"] = decoded.timestamp
+    if decoded.voters:
+        json["voters"] = [*decoded.voters]
+    if entry.cluster_id is not None:
+        json["cluster_id"] = entry.cluster_id
+    json["size_bytes"] = len(entry.raw)
+    json["commands"] = [
+        {"origin": run.origin, "origin_sequence": sequence, "command": logged_to_json(command)}
+        for run in decoded.runs
+        for sequence, command in enumerate(run.commands, run.first_sequence)
+    ]
+    return json
+
+
+def logged_to_json(command: LoggedCommand) -> Json:
+    """As `command_to_json`, also for the commands of sessions. Nothing reads their JSON."""
+    if isinstance(command, Command):
+        return command_to_json(command)
+    json: Json = {"op": next(op for op, kind in SESSION_COMMANDS.items() if isinstance(command, kind))}
+    for name, value in command._asdict().items():
+        if isinstance(value, bytes):
+            json[name] = command_to_json(decode_command(value))
+        elif value is not None and value is not False:
+            json[name] = getattr(value, "label", value)
+    return json
+
+
+def events_to_json(executions: Iterable[Execution], instruments: Mapping[str, Instrument]) -> Iterator[Json]:
+    """The events of an entry, each with the submission that caused it.
+
+    `origin` and `origin_sequence` are null if no submission did, as with expiries, schedules and payouts.
+    """
+    for execution in executions:
+        is_submitted = execution.origin != NO_ORIGIN
+        for event in execution.events:
+            yield {
+                **event_to_json(event, instruments),
+                "origin": execution.origin if is_submitted else None,
+                "origin_sequence": execution.sequence if is_submitted else None,
+            }
+
+
+def state_to_json(replay: Replay) -> Json:
+    """The state at the index that a replay has reached: digests and counts. O(state), for the state digest.
+
+    `timestamp` is log time, `digest` the digest chain as nodes tell it, `orders` the open orders, `known_orders` those
+    and the closed ones that are remembered, `trades` all trades since the beginning.
+    """
+    state = replay.state
+    exchange = state.exchange
+    return {
+        "log_index": state.index,
+        "timestamp": exchange.time,
+        "digest": state.chain_digest.hex(),
+        "state_digest": state.state_digest(),
+        "instruments": len(exchange.instruments),
+        "orders": sum(len(account.open_orders) for account in exchange.registry.accounts.values()),
+        "known_orders": len(exchange.registry.orders),
+        "trades": exchange.journal.last_trade_id,
+        "accounts": len({order.account for order in exchange.orders(open_only=False)}),
+        "replayed_from": replay.begin_index,
+        "replayed_commands": replay.command_count,
+    }
+
+
+def node_to_json(node: StoredNode) -> Json:
+    """The node's identity, vote, log, snapshots and damage."""
+    cluster, node_id = (None, None) if node.identity is None else node.identity
+    damage = node.damage
+    return {
+        "folder": str(node.folder),
+        "cluster": cluster,
+        "cluster_id": None if node.binding is None else node.binding.cluster_id,
+        "node": node_id,
+        "term": node.term,
+        "voted_for": node.voted_for,
+        "voter": node.is_voter,
+        "base_index": node.base_index,
+        "first_index": node.first_index,
+        "last_index": node.last_index,
+        "known_committed_index": node.known_committed_index,
+        "rebuildable": [list(indexes) for indexes in node.rebuildable_indexes()],
+        "segments": [
+            {
+                "name": segment.name,
+                "size_bytes": segment.size_bytes,
+                "records": segment.record_count,
+                "unread_bytes": segment.unread_bytes,
+            }
+            for segment in node.segments
+        ],
+        "snapshots": [
+            {name: getattr(snapshot, name) for name in ("name", "index", "term", "size_bytes", "problem")}
+            for snapshot in node.snapshots
+        ],
+        "damage": None if damage is None else {"file": damage.path, "offset": damage.offset},
+        "problems": list(node.problems),
+    }

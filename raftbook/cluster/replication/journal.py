@@ -1,0 +1,227 @@
+"""The log as the Raft core sees it: in memory for reading, written to the write-ahead log.
+
+Invariants:
+- `entries[0]` is the base: (b"", base_index, base_term), the last entry that is covered by a snapshot and no longer
+  held; (b"", 0, 0) in a new log. It is never applied and never sent, it only answers "which term was there?".
+- The entry with index i stands at offset i - base_index.
+- What is here is in the write-ahead log too, written or waiting to be; `WriteAheadLog.durable_index` tells how far
+  it is on disk.
+- `newest_list` is the newest list of voters (membership.py): that of an entry, else of the newest snapshot. The log
+  is only compacted after a snapshot, so no list is lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftbook.cluster.replication.membership import VOTERS_COMMAND, Voters, decode_voters
+from raftbook.cluster.replication.network.binding import ID_COMMAND
+from raftbook.cluster.replication.storage.write_ahead_log import RecoveredLog, WriteAheadLog
+
+REGULAR_COMMAND: Final = b"\x00"
+"""First byte of a command for the replicated state. Other first bytes: a leader's no-op, which is the core's own, a
+list of voters (membership.py), and the id of the cluster (binding.py)."""
+NO_OP_COMMAND: Final = b"\x01"
+
+
+class JournalEntry(NamedTuple):
+    """Fields in the order in which PySyncObj reads them."""
+
+    command: bytes
+    index: int  # type: ignore[assignment]  # Hides tuple.index, which nobody calls on an entry.
+    term: int
+
+
+class ListedVoters(NamedTuple):
+    """`voters` vote from the entry `index` on; None stands for those who founded the cluster."""
+
+    index: int  # type: ignore[assignment]  # Hides tuple.index, which nobody calls on it.
+    voters: Voters | None
+
+
+class Journal:
+    """Appends, truncates and compacts the log in memory and, through the write-ahead log, on disk.
+
+    Reading an entry or a term is O(1); appending is amortised O(1); compaction is O(entries kept).
+    """
+
+    def __init__(self, wal: WriteAheadLog, recovered: RecoveredLog, snapshot_voters: Voters | None = None) -> None:
+        """`snapshot_voters`: the list that the newest snapshot holds, if it holds one."""
+        self._wal = wal
+        self.term = recovered.term
+        self.voted_for = recovered.voted_for
+        self._entries = [JournalEntry(b"", recovered.base_index, recovered.base_term)]
+        self._entries += [JournalEntry(command, index, term) for index, term, command in recovered.entries]
+        self.size_bytes = sum(len(entry.command) for entry in self._entries)
+        """Of the commands that are held in memory."""
+        self._lists = [ListedVoters(recovered.base_index, snapshot_voters)]
+        """The list at the base, or a later one that is committed too, and those of the entries."""
+        self._id_index = 0
+        """Of the newest entry that was added with the id of the cluster. It may have been cut off since."""
+        for entry in self._entries:
+            self._note(entry)
+        self.committed(max(recovered.base_index, self._evidently_committed_index()))
+
+    def _evidently_committed_index(self) -> int:
+        """A leader proposes commands only after it has committed its no-op.
+
+        So the entries prove something even in the log of a release that did not write its commit index down.
+        """
+        no_op, index = self._entries[0], 0
+        for entry in self._entries:
+            if entry.command == NO_OP_COMMAND:
+                no_op = entry
+            elif entry.term == no_op.term and entry.command[:1] == REGULAR_COMMAND:
+                index = no_op.index
+        return index
+
+    # What the core asks for.
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def __getitem__(self, item: int | slice) -> object:
+        return self._entries[item]
+
+    def add(self, command: bytes, index: int, term: int) -> None:
+        assert index == self.last_index + 1
+        entry = JournalEntry(command, index, term)
+        self._entries.append(entry)
+        self._note(entry)
+        self.size_bytes += len(command)
+        self._wal.append(index, term, command)
+
+    def delete_from_offset(self, offset: int) -> None:
+        assert offset > 0
+        index = self.base_index + offset
+        self.size_bytes -= sum(len(entry.command) for entry in self._entries[offset:])
+        del self._entries[offset:]
+        while self._lists[-1].index >= index:
+            self._lists.pop()
+        self._wal.truncate_from(index)
+
+    def record_vote(self, term: int, voted_for: str | None) -> None:
+        self.term = term
+        self.voted_for = voted_for
+        self._wal.record_vote(term, voted_for)
+
+    # What the rest of the node asks for.
+
+    @property
+    def base_index(self) -> int:
+        return self._entries[0].index
+
+    @property
+    def last_index(self) -> int:
+        return self._entries[-1].index
+
+    @property
+    def last_term(self) -> int:
+        return self._entries[-1].term
+
+    @property
+    def durable_index(self) -> int:
+        """Every entry up to this index is on this node's disk. Never above `last_index`."""
+        return self._wal.durable_index
+
+    @property
+    def commit_index(self) -> int:
+        """The log is known to be committed up to here. The next process finds what was recorded of it."""
+        return self._wal.commit_index
+
+    def committed(self, index: int) -> None:
+        self._wal.commit_index = max(self._wal.commit_index, index)
+
+    @property
+    def is_durable(self) -> bool:
+        """All that was put into the log is on this node's disk, term and vote included."""
+        return self._wal.durable_position >= self._wal.position
+
+    @property
+    def newest_list(self) -> ListedVoters:
+        """Who votes by this log, committed or not."""
+        return self._lists[-1]
+
+    @property
+    def committed_voters(self) -> Voters | None:
+        """The newest list that is known to be committed. O(lists)."""
+        committed = [listed for listed in self._lists if listed.index <= self.commit_index]
+        return committed[-1].voters
+
+    @property
+    def committed_id_entry(self) -> JournalEntry | None:
+        """The entry with the id of the cluster, if it is held and committed."""
+        if not self.base_index < self._id_index <= self.commit_index:
+            return None
+        entry = self._entries[self._id_index - self.base_index]
+        return entry if entry.command[:1] == ID_COMMAND else None
+
+    def _note(self, entry: JournalEntry) -> None:
+        if entry.command[:1] == VOTERS_COMMAND:
+            self._lists.append(ListedVoters(entry.index, decode_voters(entry.command)))
+        elif entry.command[:1] == ID_COMMAND:
+            self._id_index = entry.index
+
+    def term_at(self, index: int) -> int | None:
+        """Term of the entry at `index`; None where the journal does not hold it (any more, or yet)."""
+        offset = index - self.base_index
+        return self._entries[offset].term if 0 <= offset < len(self._entries) else None
+
+    def command_at(self, index: int) -> bytes:
+        return self._entries[index - self.base_index].command
+
+    def last_regular_index(self, upto: int) -> int | None:
+        """Of the last entry with commands that is held, up to `upto`. O(other entries after it)."""
+        for index in range(upto, self.base_index, -1):
+            if self.command_at(index)[:1] == REGULAR_COMMAND:
+                return index
+        return None
+
+    def batch_from(self, index: int, end_index: int, limit_bytes: int) -> Sequence[JournalEntry]:
+        """Entries from `index` to `end_index`, at least one if there is one, until their commands exceed `limit_bytes`.
+
+        O(entries returned): a follower that is far behind must not make the leader copy the whole log.
+        """
+        start = index - self.base_index
+        assert start > 0
+        end = start
+        size_bytes = 0
+        while end <= end_index - self.base_index and end < len(self._entries):
+            size_bytes += len(self._entries[end].command)
+            if size_bytes > limit_bytes and end > start:
+                break
+            end += 1
+        return self._entries[start:end]
+
+    def oldest_index_within(self, limit_bytes: int, limit_entries: int, upto: int) -> int:
+        """The lowest base after which the entries up to `upto` fit both limits: what compaction may forget.
+
+        O(entries that fit).
+        """
+        index = upto
+        size_bytes = 0
+        while index > self.base_index and upto - index < limit_entries:
+            size_bytes += len(self.command_at(index))
+            if size_bytes > limit_bytes:
+                break
+            index -= 1
+        return index
+
+    def compact(self, index: int) -> None:
+        """Forget the entries up to `index`, which a durable snapshot covers; entry `index` becomes the base."""
+        offset = index - self.base_index
+        assert 0 <= offset < len(self._entries)
+        base = self._entries[offset]
+        self._entries = [JournalEntry(b"", base.index, base.term), *self._entries[offset + 1 :]]
+        self.size_bytes = sum(len(entry.command) for entry in self._entries)
+        while len(self._lists) > 1 and self._lists[1].index <= index:
+            del self._lists[0]
+
+    def reset(self, index: int, term: int, voters: Voters | None) -> None:
+        """Start anew after an installed snapshot at (`index`, `term`), which holds the list `voters`."""
+        self._entries = [JournalEntry(b"", index, term)]
+        self._lists = [ListedVoters(index, voters)]
+        self.size_bytes = 0
+        self._wal.reset(index, term)
+        self.committed(index)

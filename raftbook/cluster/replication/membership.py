@@ -1,0 +1,139 @@
+"""Who votes: the lists of voters in the log, and a leader's next step towards the voters that are wanted. Pure.
+
+A list of voters is an entry of the log: the byte `VOTERS_COMMAND`, then the sorted ids as canonical CBOR. These rules
+keep a change safe:
+
+1. Two lists that follow each other differ by one node at most. So a majority of one and a majority of the other share a
+   node.
+2. A member goes by the newest list in its log, committed or not. If that entry is cut off, the one before it counts.
+3. A leader proposes a list only after it has committed the one before it, and an entry of its own term. Without the
+   second half, two leaders in turn could change the same list, and commit with majorities that share no node (Ongaro's
+   correction of 2015 to his dissertation, section 4.1).
+4. A member votes for any good log, whoever asks. A candidate counts votes by its own list.
+5. A node gets its vote last. Before, it follows as an *observer*, until its disk can be trusted (see `Standing`) and it
+   lacks only a few entries.
+6. No step costs the majority: more than half of the new list has answered the leader lately, and can take entries.
+7. A leader does not remove itself. It hands over, and the next leader does it.
+
+Only `raftbook node recover` breaks rule 1: it writes a list of one node, after the disks of a majority are lost.
+
+A node outside the leader's list gets committed entries only. So a voter learns of its removal when that is final. Until
+then, it can help to elect a leader that knows nothing of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.cluster.replication.network.messages import NodeId
+from raftbook.errors import ProtocolError
+from raftbook.vocabulary.cbor import decode_item, encode_item
+
+Voters = tuple[str, ...]
+"""Sorted ids."""
+
+VOTERS_COMMAND: Final = b"\x04"
+"""First byte of a list of voters in the core's log. PySyncObj knows the bytes 0 to 3, and passes over this one."""
+
+MOST_MISSING_ENTRIES: Final = 64
+"""A node that lacks fewer entries than this may get a vote: the next majority may need it at once."""
+
+
+def encode_voters(voters: Voters) -> bytes:
+    """The command of the log that holds this list."""
+    return VOTERS_COMMAND + encode_item([*voters])
+
+
+def decode_voters(command: bytes) -> Voters | None:
+    """The list that a command of the log holds; None if it is another command.
+
+    Raises ProtocolError for a list that no leader writes.
+    """
+    if command[:1] != VOTERS_COMMAND:
+        return None
+    try:
+        voters = msgspec.convert(decode_item(command[1:]), tuple[NodeId, ...])
+    except ValueError as error:  # msgspec.ValidationError is one.
+        raise ProtocolError(f"an entry of the log is not a valid list of voters: {error}") from error
+    if not voters or any(second <= first for first, second in pairwise(voters)):
+        raise ProtocolError(f"the voters in an entry of the log are not sorted, or there are none: {voters}")
+    return voters
+
+
+def is_majority(voters: Voters, nodes: Collection[str]) -> bool:
+    """Whether `nodes`, among which there may be others, are more than half of `voters`."""
+    return 2 * len({*voters}.intersection(nodes)) > len(voters)
+
+
+class Follower(NamedTuple):
+    """What a leader knows of another node."""
+
+    answers: bool
+    """It has answered lately."""
+    is_trusted: bool
+    """It says that its disk holds all that it ever promised, so that its vote may count."""
+    missing_entries: int
+    has_room: bool = True
+    """Its disk has room for more entries."""
+
+    @property
+    def helps(self) -> bool:
+        """With its vote, it helps to commit entries."""
+        return self.answers and self.is_trusted and self.has_room
+
+
+class Step(NamedTuple):
+    """What a leader does next to get to the voters that are wanted. If it has to wait, `reason` says for what."""
+
+    voters: Voters | None = None
+    """The list to propose."""
+    hands_over: bool = False
+    needs_entry: bool = False
+    """An entry has to be committed, so that a node that is to vote can show that its disk can be trusted."""
+    reason: str = ""
+
+
+def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: Mapping[str, Follower]) -> Step:
+    """By rules 1 and 5 to 7, from `voters`, the list in force. `followers` are those that are connected.
+
+    First go voters that do not help. Then nodes get a vote, and only when all have theirs, the rest goes.
+    """
+    helping = {leader, *(node for node, follower in followers.items() if follower.helps)}
+    surplus = [voter for voter in voters if voter not in wanted]
+    missing = sorted(node for node in wanted if node not in voters)
+    idle = [voter for voter in surplus if voter not in helping]
+    obstacles = {node: _obstacle(followers.get(node)) for node in missing}
+    able = [node for node in missing if not obstacles[node]]
+    rest = [] if missing else [voter for voter in surplus if voter in helping and voter != leader]
+    for node in (*idle, *able, *rest):
+        changed = tuple(sorted({*voters} ^ {node}))
+        if is_majority(changed, helping):
+            return Step(changed)
+    if missing:
+        node = missing[0]
+        needs_entry = _NO_TRUST in obstacles.values()
+        return Step(needs_entry=needs_entry, reason=f"{node} gets its vote when {obstacles[node] or _MORE_HELP}")
+    if surplus == [leader]:
+        return Step(hands_over=True, reason=f"{leader} loses its vote when another node leads")
+    return Step(reason=f"{surplus[0]} loses its vote when {_MORE_HELP}" if surplus else "")
+
+
+_MORE_HELP: Final = "more of the voters answer and have room on their disks"
+_NO_TRUST: Final = "it has caught up and its disk can be trusted"
+
+
+def _obstacle(follower: Follower | None) -> str:
+    """What has to happen before a node can get a vote; empty if it can get one now."""
+    if follower is None:
+        return "it is connected to the leader"
+    if not follower.has_room:
+        return "its disk has room"
+    if follower.missing_entries >= MOST_MISSING_ENTRIES:
+        return f"it has caught up; it lacks {follower.missing_entries:,} entries of the log"
+    if not follower.is_trusted:
+        return _NO_TRUST
+    return "" if follower.answers else "it answers"

@@ -1,0 +1,77 @@
+"""Asks a node's peer address who runs there, without becoming its peer.
+
+It is the first half of the handshake (transport.py), so it needs no API key, and disturbs no connection.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+from typing import Final, NamedTuple
+
+from raftbook.cluster.replication.network.frames import HANDSHAKE_EPOCH, FrameDecoder, encode_frame
+from raftbook.cluster.replication.network.messages import (
+    CLUSTER_ID_VERSION,
+    OLDEST_PROTOCOL_VERSION,
+    PROTOCOL_VERSION,
+    SETTINGS_VERSION,
+    ClusterNotice,
+    Handshake,
+    Hello,
+    Refusal,
+    Settings,
+    decode_handshake,
+    encode,
+)
+from raftbook.cluster.replication.network.transport import Address, TransportLimits
+from raftbook.cluster.replication.storage.log_segments import Identity
+from raftbook.errors import ProtocolError
+
+_LIMITS: Final = TransportLimits()
+
+
+class Greeting(NamedTuple):
+    """What a node has answered. `hello` is None if it has refused to say more."""
+
+    hello: Hello | None
+    notice: ClusterNotice = ClusterNotice()
+
+
+def inquire(asker: Identity, peer: str, address: Address, tls: ssl.SSLContext | None) -> Greeting | None:
+    """None if no node answers there. Blocks for up to the time of a handshake at each step."""
+    try:
+        for version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
+            with socket.create_connection(address, _LIMITS.handshake_timeout_s) as plain:
+                connection = plain if tls is None else tls.wrap_socket(plain, server_hostname=peer)
+                with connection:
+                    greeting = _greet(connection, Hello(version, *asker, start=0, fresh=False, epoch=1))
+            if greeting.hello is not None:
+                break
+    except (OSError, ProtocolError):
+        return None
+    return greeting
+
+
+def _greet(connection: socket.socket, hello: Hello) -> Greeting:
+    has_notice = hello.protocol_version >= CLUSTER_ID_VERSION
+    messages: list[Handshake] = [hello, ClusterNotice()] if has_notice else [hello]
+    if hello.protocol_version >= SETTINGS_VERSION:
+        messages.append(Settings())
+    connection.sendall(b"".join(encode_frame(HANDSHAKE_EPOCH, encode(message)) for message in messages))
+    frames = FrameDecoder(epoch=HANDSHAKE_EPOCH, max_payload_size_bytes=_LIMITS.max_handshake_size_bytes)
+
+    def receive() -> Handshake:
+        while (payload := frames.next_payload()) is None:
+            data = connection.recv(_LIMITS.max_handshake_size_bytes)
+            if not data:
+                raise ProtocolError("the other end closed the connection")
+            frames.receive(data)
+        return decode_handshake(payload)
+
+    answer = receive()
+    if isinstance(answer, Refusal):
+        return Greeting(None)
+    notice = receive() if has_notice else ClusterNotice()
+    if not (isinstance(answer, Hello) and isinstance(notice, ClusterNotice)):
+        raise ProtocolError("the other end does not answer like a node")
+    return Greeting(answer, notice)

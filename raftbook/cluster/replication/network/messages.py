@@ -1,0 +1,372 @@
+"""What nodes say to each other, and its one encoding.
+
+A message is a canonical CBOR array: its tag, then the fields in the order of the class. `decode` takes exactly
+what `encode` gives and refuses everything else with a ProtocolError: another arity or type, a number out of
+range, CBOR tags, indefinite lengths, deep nesting, numbers written longer than need be, and bytes after the
+end. A peer is not trusted to be well-behaved, and its bytes never choose what code runs here.
+
+Raft messages carry their sender's `term` first (Ongaro and Ousterhout, "In Search of an Understandable
+Consensus Algorithm", figure 2; the pre-vote is section 9.6 of Ongaro's dissertation, the hand-over section 3.10).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Final, Literal, Protocol, get_args
+
+import msgspec
+from msgspec import Meta
+
+from raftbook.errors import ProtocolError
+from raftbook.vocabulary.cbor import decode_item, encode_item
+
+PROTOCOL_VERSION: Final = 9
+"""The newest version that this release speaks. Raise it with every change of a message or of the frame.
+
+| version | adds |
+|---|---|
+| 4 | |
+| 5 | `WallClock` |
+| 6 | `Release` |
+| 7 | `HistoryRequest`, `HistoryPage` |
+| 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
+| 9 | `Settings`, after the `ClusterNotice` of the handshake |
+"""
+
+OLDEST_PROTOCOL_VERSION: Final = 4
+"""Nodes of all versions from this one on work together, so a cluster can be upgraded node by node.
+
+What the entries of a log do is another matter: it depends on the feature level (engine/SEMANTICS.md).
+"""
+
+WALL_CLOCK_VERSION: Final = 5
+RELEASE_VERSION: Final = 6
+HISTORY_VERSION: Final = 7
+CLUSTER_ID_VERSION: Final = 8
+SETTINGS_VERSION: Final = 9
+SETTINGS_LEVEL: Final = 5
+"""Every release that knows this feature level tells its settings."""
+
+CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
+MOST_EARLIER_IDS: Final = 16
+
+Natural = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Positive = Annotated[int, Meta(ge=1, le=2**63 - 1)]
+NodeId = Annotated[str, Meta(min_length=1, max_length=36, pattern=r"^[A-Za-z0-9._:\-]+\Z")]
+ClusterName = Annotated[str, Meta(min_length=1, max_length=64)]
+ClusterId = Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)]
+Origin = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9._:\-]+\Z")]
+Digest = Annotated[bytes, Meta(min_length=32, max_length=32)]
+HexDigest = Annotated[str, Meta(max_length=64, pattern=r"^([0-9a-f]{64})?\Z")]
+SettingText = Annotated[str, Meta(pattern=r"^[ -~]{1,64}\Z")]
+Role = Literal["leader", "follower", "candidate", "learner", "observer"]
+
+
+class _Array(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """An array of exactly these fields."""
+
+
+class Hello(_Array, frozen=True, tag=1):
+    """The first message of each end of a connection.
+
+    The dialling end proposes a `protocol_version`, the accepting end repeats it. Both then send nothing newer.
+    `start` numbers the starts of the sender's process; `fresh` says that its log is empty, and that it knows no id of
+    its cluster. `epoch` is the number that the sender chose for this connection: every later frame to it must carry
+    that number.
+    """
+
+    protocol_version: Natural
+    cluster: ClusterName
+    node_id: NodeId
+    start: Natural
+    fresh: bool
+    epoch: Positive
+
+
+class Refusal(_Array, frozen=True, tag=2):
+    """The answer to a Hello that cannot be accepted, so that the log of the refused node says why."""
+
+    reason: Annotated[str, Meta(max_length=500)]
+
+
+class AppendEntries(_Array, frozen=True, tag=3):
+    """`entries` are (term, command); the first has index `previous_index` + 1. Without entries, a heartbeat."""
+
+    term: Natural
+    previous_index: Natural
+    previous_term: Natural
+    commit_index: Natural
+    entries: tuple[tuple[Natural, bytes], ...]
+
+
+class AppendReply(_Array, frozen=True, tag=4):
+    """With `success`, the sender's log agrees with the leader's up to `match_index` and is durable that far.
+
+    Without, the append after `match_index` did not fit, and the leader should go on from `next_index`. What a sender
+    that is no voter acknowledges does not count towards a commit (see elections.py).
+    """
+
+    term: Natural
+    match_index: Natural
+    next_index: Natural
+    success: bool
+    is_voter: bool
+
+
+class VoteRequest(_Array, frozen=True, tag=5):
+    """With `handed_over`, the sender stands at its leader's wish: who hears that leader may vote all the same."""
+
+    term: Natural
+    last_index: Natural
+    last_term: Natural
+    pre_vote: bool
+    handed_over: bool
+
+
+class VoteReply(_Array, frozen=True, tag=6):
+    term: Natural
+    granted: bool
+    pre_vote: bool
+
+
+class SnapshotChunk(_Array, frozen=True, tag=7):
+    """Bytes `offset` and on of the snapshot at `index`, whose whole has `size_bytes` and `digest`."""
+
+    term: Natural
+    index: Natural
+    snapshot_term: Natural
+    size_bytes: Natural
+    digest: Digest
+    offset: Natural
+    data: bytes
+
+
+class SnapshotReply(_Array, frozen=True, tag=8):
+    """The sender holds the first `received_bytes` of the snapshot at `index`."""
+
+    term: Natural
+    index: Natural
+    received_bytes: Natural
+
+
+class RawRunMessage(_Array, frozen=True):
+    """Submissions of one origin with consecutive sequences from `first_sequence`, as encoded where they entered."""
+
+    origin: Origin
+    first_sequence: Positive
+    raw_commands: Annotated[tuple[bytes, ...], Meta(min_length=1)]
+
+
+class IntakeDelta(_Array, frozen=True, tag=9):
+    runs: tuple[RawRunMessage, ...]
+
+
+class NodeReport(_Array, frozen=True, tag=10):
+    """How the sender stands. `digest` is the hex digest chain at `digest_index`, or empty where it has none.
+
+    With `storage_full`, it has no room for entries.
+    """
+
+    term: Natural
+    role: Role
+    leader: NodeId | None
+    commit_index: Natural
+    applied_index: Natural
+    last_index: Natural
+    digest_index: Natural
+    digest: HexDigest
+    ready: bool
+    storage_full: bool
+
+
+class TermNotice(_Array, frozen=True, tag=11):
+    """The sender is in `term`: for a peer whose message was of an older one."""
+
+    term: Natural
+
+
+class TimeoutNow(_Array, frozen=True, tag=12):
+    """The leader of `term` wishes the receiver, which holds its whole log, to stand for election at once."""
+
+    term: Natural
+
+
+class CommitNotice(_Array, frozen=True, tag=13):
+    """The leader of `term` has committed its log up to `commit_index`.
+
+    It is not answered, and it may get lost: every append says it too. commit_notices.py decides when it is sent.
+    """
+
+    term: Natural
+    commit_index: Natural
+
+
+class WallClock(_Array, frozen=True, tag=14):
+    """The sender's wall clock, in ns since the epoch. For peers that speak version 5 or later."""
+
+    time_ns: Natural
+
+
+class Release(_Array, frozen=True, tag=15):
+    """The release of raftbook that the sender runs, and the newest feature level that it knows.
+
+    Sent once, on a connection of version 6 or later.
+    """
+
+    version: Annotated[str, Meta(max_length=64)]
+    feature_level: Positive
+
+
+class HistoryRequest(_Array, frozen=True, tag=16):
+    """Asks for the next part of the history after log index `after` and at most up to `up_to`. Since version 7.
+
+    The sender has the first `offset` items of it.
+    """
+
+    after: Natural
+    up_to: Natural
+    offset: Natural
+
+
+class HistoryPage(_Array, frozen=True, tag=17):
+    """The answer to the request with this `after` and `offset` (raftbook/records/history/questions.py, Items)."""
+
+    after: Natural
+    offset: Natural
+    complete_from: Natural
+    through: Natural
+    item_count: Natural
+    items: bytes
+
+
+class Binding(_Array, frozen=True):
+    """The cluster to which a node belongs. The cluster has had this id since log index `since_index`, or before.
+
+    If it `is_recovered`, it continues the log of another cluster up to there. `earlier_ids` are the ids of those.
+    """
+
+    cluster_id: ClusterId
+    since_index: Positive
+    is_recovered: bool = False
+    earlier_ids: Annotated[tuple[ClusterId, ...], Meta(max_length=MOST_EARLIER_IDS)] = ()
+
+
+class ClusterNotice(_Array, frozen=True, tag=18):
+    """The sender's cluster, if it knows one, and how far it knows its log to be committed (binding.py).
+
+    It is part of the handshake, and is sent again when the sender has learned its cluster. With `is_wish`, its log is
+    empty, and `binding` is only what its configuration says.
+    """
+
+    binding: Binding | None = None
+    commit_index: Natural = 0
+    is_wish: bool = False
+
+
+class LogReminder(_Array, frozen=True, tag=19):
+    """The receiver has said on an earlier connection that it has the committed entries up to `commit_index`."""
+
+    commit_index: Natural
+
+
+class Settings(_Array, frozen=True, tag=20):
+    """The sender's settings that must be the same on all nodes, each as a name and a value (settings.py)."""
+
+    values: Annotated[tuple[tuple[SettingText, SettingText], ...], Meta(max_length=24)] = ()
+
+
+Handshake = Hello | ClusterNotice | Settings | Refusal
+Message = (
+    AppendEntries
+    | AppendReply
+    | VoteRequest
+    | VoteReply
+    | SnapshotChunk
+    | SnapshotReply
+    | IntakeDelta
+    | NodeReport
+    | TermNotice
+    | TimeoutNow
+    | CommitNotice
+    | WallClock
+    | Release
+    | HistoryRequest
+    | HistoryPage
+    | ClusterNotice
+    | LogReminder
+)
+
+
+class PeerTransport(Protocol):
+    """Carries messages to the other nodes: TcpPeerTransport between processes, another one in the simulator.
+
+    Messages of one connection arrive in order, each at most once; any suffix of them may be lost when the
+    connection ends. What arrives is told to callbacks that the implementation gets at construction:
+    `on_connected(peer, hello)`, then `on_message(peer, message)`, then `on_disconnected(peer)`. None of them is
+    called from within `send` or `send_many`.
+    """
+
+    @property
+    def connected(self) -> tuple[str, ...]:
+        """The peers that can be sent to, sorted."""
+
+    def send(self, peer: str, message: Message) -> bool:
+        """Whether `message` was taken; False if `peer` is not connected or reads too slowly. Never blocks."""
+
+    def send_many(self, peers: tuple[str, ...], message: Message) -> tuple[str, ...]:
+        """`send` to each of `peers`, encoding once. Returns those for which it was taken."""
+
+    def flush(self) -> None:
+        """Let what was sent leave now; else it does at the end of the turn of the loop."""
+
+
+class PeerNetwork(PeerTransport, Protocol):
+    """What a node needs of its transport, beyond what Raft needs. TcpPeerTransport describes each part."""
+
+    @property
+    def kept_out(self) -> Mapping[str, str]: ...
+    @property
+    def foreign(self) -> Mapping[str, str]: ...
+    @property
+    def settings(self) -> Mapping[str, Mapping[str, str]]: ...
+    def set_peers(self, peers: Mapping[str, tuple[tuple[str, int], ...]]) -> None: ...
+    def expect_flush(self) -> None: ...
+
+
+def encode(message: Message | Handshake) -> bytes:
+    """The canonical CBOR of `message`. O(size)."""
+    return encode_item(msgspec.to_builtins(message, builtin_types=(bytes,)))
+
+
+def decode(payload: bytes) -> Message:
+    """The message of which `payload` is the encoding. O(size). Raises ProtocolError for anything else."""
+    message: Message = _decode(payload, _MESSAGES)
+    return message
+
+
+def decode_handshake(payload: bytes) -> Handshake:
+    """As `decode`, for the messages that are allowed before a connection is established."""
+    message: Handshake = _decode(payload, _HANDSHAKES)
+    return message
+
+
+def _by_tag(union: Any) -> dict[int, Any]:
+    return {kind.__struct_config__.tag: kind for kind in get_args(union)}
+
+
+_MESSAGES: Final = _by_tag(Message)
+_HANDSHAKES: Final = _by_tag(Handshake)
+
+
+def _decode(payload: bytes, kinds: dict[int, Any]) -> Any:
+    try:
+        plain = decode_item(payload)
+        # Not msgspec's conversion to the union: it puts that together anew each time, which takes 12 of 15 µs.
+        kind = kinds.get(plain[0]) if isinstance(plain, list) and plain and type(plain[0]) is int else None
+        if kind is None:
+            raise ProtocolError(
+                f"received {len(payload)} bytes that are not a message: they do not begin with a known tag"
+            )
+        return msgspec.convert(plain, kind, builtin_types=(bytes,))
+    except ValueError as error:  # msgspec.ValidationError is one.
+        raise ProtocolError(f"received {len(payload)} bytes that are not a valid message: {error}") from error

@@ -1,0 +1,854 @@
+"""The peer network of a node: one TCP connection to every other node, for as long as the process runs.
+
+Of two nodes, the one with the smaller id dials, again and again for ever, and the other accepts: one connection for a
+pair, and no ties. Peers may come and go (`set_peers`). A fault of a peer or of the network ends a connection and never
+more than that: it is logged, and made anew.
+
+    dialling end                        accepting end
+    Hello, ClusterNotice,     ──▶       checks them; on a fault answers Refusal and closes
+    Settings
+    checks them               ◀──       the same three; closes if the clusters differ, or one has weaker security
+    keep-alive with the       ──▶       established
+    epoch of that Hello
+    established
+
+The dialling end proposes the newest protocol version that it speaks, and the accepting end repeats it in its Hello.
+If that is refused, the dialling end dials again with the version before. The accepting end takes the connection as
+established, and replaces an earlier one of the same peer, only when the dialling end has sent back the epoch: so a node
+that was dialled by mistake disturbs nothing.
+
+While a cluster's nodes are those of its configuration, nobody else is let in. Where the log names them, two nodes may
+have different parts of it, and so different names and addresses. Then every node of the cluster is let in, and the
+other one of a pair dials as well when it has waited for a while. If two connections cross, the one that the smaller id
+dialled stays. A node without a log cannot know which of the two is the case, so it lets in every node that has one.
+
+| bound | at the bound |
+|---|---|
+| handshake, idle time | the connection is closed |
+| size of a message | the connection is closed (ProtocolError) |
+| bytes that wait to be sent to a peer | `send` returns False, the connection is closed |
+| strangers: accepted, in the handshake or in that of TLS | the oldest is closed, of its source if that has too many |
+| connections of one peer | the newest stays, unless it is of a process that started earlier |
+| connected nodes that are no peers | another one is refused |
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import socket
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from functools import partial
+from itertools import cycle
+from typing import Final, NamedTuple, TypeVar, cast
+
+from structlog import get_logger
+
+from raftbook.basics.listening import Acceptor, ListenAddress, connect_protocol
+from raftbook.cluster.replication.network.binding import why_apart
+from raftbook.cluster.replication.network.frames import (
+    HANDSHAKE_EPOCH,
+    HEADER_SIZE_BYTES,
+    KEEP_ALIVE,
+    FrameDecoder,
+    frame_header,
+)
+from raftbook.cluster.replication.network.messages import (
+    CLUSTER_ID_VERSION,
+    OLDEST_PROTOCOL_VERSION,
+    PROTOCOL_VERSION,
+    RELEASE_VERSION,
+    SETTINGS_LEVEL,
+    SETTINGS_VERSION,
+    ClusterNotice,
+    Hello,
+    Message,
+    Refusal,
+    Settings,
+    decode,
+    decode_handshake,
+    encode,
+)
+from raftbook.cluster.replication.network.settings import why_weaker
+from raftbook.errors import ProtocolError
+
+_MEBIBYTE: Final = 2**20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TransportLimits:
+    """Bounds of the peer network. Beyond each of them a connection is closed, and the log says why."""
+
+    handshake_timeout_s: float = 2.0
+    """From dialling or accepting to an established connection."""
+    idle_timeout_s: float = 2.0
+    """Without a byte from the peer. An end with nothing to say sends a keep-alive four times in this time."""
+    redial_min_delay_s: float = 0.05
+    redial_max_delay_s: float = 0.5
+    wait_to_be_dialled_s: float = 1.0
+    """Where the log names the nodes: after this time without a connection, the larger id dials as well."""
+    drain_timeout_s: float = 1.0
+    """For what is still to be written, when the transport stops or a Hello is refused."""
+    max_handshake_size_bytes: int = 4096
+    max_message_size_bytes: int = 8 * _MEBIBYTE
+    max_outgoing_size_bytes: int = 64 * _MEBIBYTE
+    """Written to a peer and not yet taken by the operating system."""
+    max_strangers: int = 64
+    """Accepted connections whose handshake is under way; one more makes the oldest of them go."""
+    max_strangers_per_source: int = 16
+    max_unknown_nodes: int = 16
+    """Nodes of the cluster that are connected, but that this one's log does not name (yet, or any more)."""
+
+
+class State(Enum):
+    CONNECTING = "connecting"
+    HELLO_EXPECTED = "hello expected"
+    NOTICE_EXPECTED = "notice expected"
+    SETTINGS_EXPECTED = "settings expected"
+    CONFIRMATION_EXPECTED = "confirmation expected"
+    ESTABLISHED = "established"
+    CLOSED = "closed"
+
+
+class PeerConnection:
+    """One connection to a peer: handshake, frames, bounds and timeouts. It decides nothing about peers.
+
+    Within `send` it tells its owner nothing but `connection_changed`. It has the methods of asyncio.Protocol, but
+    cannot inherit from it, because it is compiled.
+    """
+
+    def __init__(
+        self,
+        owner: TcpPeerTransport,
+        limits: TransportLimits,
+        *,
+        epoch: int,
+        dialled: str | None,
+        protocol_version: int = PROTOCOL_VERSION,
+    ) -> None:
+        """`protocol_version` is what a dialling end proposes."""
+        self.dialled: Final = dialled
+        """The peer that was dialled; None on the accepting end."""
+        self.protocol_version: Final = protocol_version
+        self.is_version_refused = False
+        """The other end does not speak `protocol_version`."""
+        self.source = ""
+        """Address of the other end, without the port."""
+        self.hello: Hello | None = None
+        self.notice: ClusterNotice | None = None
+        self.settings: dict[str, str] = {}
+        """Those of the other end. An older release tells none."""
+        self.state = State.CONNECTING
+        self.close_reason = ""
+        self.ended: Final = asyncio.Event()
+        self.established_at_s = float("inf")
+        self._owner = owner
+        self._limits = limits
+        self._epoch = epoch
+        self._peer_epoch = HANDSHAKE_EPOCH
+        self._decoder = FrameDecoder(epoch=HANDSHAKE_EPOCH, max_payload_size_bytes=limits.max_handshake_size_bytes)
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.TimerHandle | None = None
+        self._outgoing: list[bytes] = []
+        self._outgoing_size_bytes = 0
+        self._received_at_s = self._sent_at_s = self._loop.time()
+
+    @property
+    def closed(self) -> bool:
+        return self.state is State.CLOSED
+
+    @property
+    def peer(self) -> str:
+        """The node at the other end, of a connection that is or was established."""
+        assert self.hello is not None
+        return self.hello.node_id
+
+    def certified_names(self) -> frozenset[str]:
+        """The alternative DNS names in the other end's certificate, of a connection with TLS."""
+        certificate = self._transport.get_extra_info("peercert") or {}
+        return frozenset([name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS"])
+
+    # What the node asks for.
+
+    def send(self, payload: bytes) -> bool:
+        """Whether `payload` was taken. It leaves with `flush` or, in one write with all else, when the turn ends."""
+        if self.state is not State.ESTABLISHED:
+            return False
+        assert 0 < len(payload) <= self._limits.max_message_size_bytes, "the sender splits what is too large"
+        waiting_size_bytes = self._outgoing_size_bytes + self._transport.get_write_buffer_size()
+        if waiting_size_bytes + HEADER_SIZE_BYTES + len(payload) > self._limits.max_outgoing_size_bytes:
+            self.close(f"it reads too slowly: {waiting_size_bytes} bytes are waiting to be sent")
+            return False
+        self._write(self._peer_epoch, payload)
+        return True
+
+    def close(self, reason: str) -> None:
+        """End the connection at once. The owner is told in a later turn of the loop."""
+        if not self.closed:
+            self._set_closed(reason)
+            self._transport.abort()
+
+    def drain_and_close(self, reason: str) -> None:
+        """End the connection when what was sent is written, at the latest after `drain_timeout_s`."""
+        if not self.closed:
+            self.flush()
+            self._set_closed(reason)
+            self._transport.close()
+            self._timer = self._loop.call_later(self._limits.drain_timeout_s, self._transport.abort)
+
+    def abandon(self) -> None:
+        """Whoever dialled has given up, perhaps in the very moment in which the connection came about.
+
+        uvloop then closes it and tells nobody; so this end takes it as lost.
+        """
+        if self.state is not State.CONNECTING and not self.ended.is_set():
+            self.close("the attempt to connect was canceled")
+            self.connection_lost(None)
+
+    # What asyncio tells.
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        # uvloop's transports have the methods of asyncio.Transport, but not the class.
+        self._transport = cast("asyncio.Transport", transport)
+        with contextlib.suppress(OSError):  # macOS refuses it once the other end has gone.
+            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.source = str(transport.get_extra_info("peername", ("unknown",))[0])
+        self.state = State.HELLO_EXPECTED
+        timeout_s = self._limits.handshake_timeout_s
+        reason = f"the handshake did not finish within {timeout_s} s"
+        self._timer = self._loop.call_later(timeout_s, self.close, reason)
+        if self.dialled is not None:
+            self._greet(self.protocol_version)
+        self._owner.connection_opened(self)
+
+    def data_received(self, data: bytes) -> None:
+        if self.closed:
+            return
+        self._received_at_s = self._loop.time()
+        try:
+            self._decoder.receive(data)
+            while self.state is not State.CLOSED and (payload := self._decoder.next_payload()) is not None:
+                self._payload_received(payload)
+        except ProtocolError as error:
+            self.close(f"it violated the protocol: {error}")
+        except Exception as error:  # noqa: BLE001 (asyncio would hide an OSError; the node's handler must see all)
+            self.close("a message could not be processed")
+            self._loop.call_exception_handler({"message": "a callback of the peer network failed", "exception": error})
+
+    def eof_received(self) -> None:
+        """The loop closes the connection."""
+
+    def pause_writing(self) -> None:
+        """`send` has a limit of its own."""
+
+    def resume_writing(self) -> None:
+        """Nothing was paused."""
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self.ended.is_set():
+            return  # It was abandoned, and this loop is one that tells.
+        if not self.closed:
+            self._set_closed(f"the connection failed: {exc}" if exc else "the other end closed the connection")
+        if self._timer is not None:
+            self._timer.cancel()
+        self.ended.set()
+        self._owner.connection_ended(self)
+
+    # Handshake.
+
+    def _payload_received(self, payload: bytes) -> None:
+        if self.state is State.ESTABLISHED:
+            if payload != KEEP_ALIVE:
+                self._owner.on_message(self.peer, decode(payload))
+        elif self.state is State.CONFIRMATION_EXPECTED and payload == KEEP_ALIVE:
+            self._establish()
+        else:
+            message = decode_handshake(payload)
+            if isinstance(message, Refusal):
+                # Every release has these words in that reason, and in no other.
+                self.is_version_refused = "protocol version" in message.reason
+                self.close(f"it refused the connection: {message.reason}")
+            elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
+                self.hello = message
+                self.state = State.NOTICE_EXPECTED
+                if not CLUSTER_ID_VERSION <= message.protocol_version <= PROTOCOL_VERSION:
+                    self._greeted()
+            elif self.state is State.NOTICE_EXPECTED and isinstance(message, ClusterNotice):
+                assert self.hello is not None
+                self.notice = message
+                self.state = State.SETTINGS_EXPECTED
+                if self.hello.protocol_version < SETTINGS_VERSION:
+                    self._greeted()
+            elif self.state is State.SETTINGS_EXPECTED and isinstance(message, Settings):
+                self.settings = dict(message.values)
+                self._greeted()
+            else:
+                raise ProtocolError(f"received a {type(message).__name__} at the wrong place of the handshake")
+
+    def _greet(self, protocol_version: int) -> None:
+        """The first frames of each direction have no epoch, for their receiver has not been heard yet."""
+        self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, protocol_version)))
+        if protocol_version >= CLUSTER_ID_VERSION:
+            self._write(HANDSHAKE_EPOCH, encode(self._owner.notice()))
+        if protocol_version >= SETTINGS_VERSION:
+            self._write(HANDSHAKE_EPOCH, encode(Settings(tuple(self._owner.own_settings.items()))))
+
+    def _greeted(self) -> None:
+        hello, notice = self.hello, self.notice
+        assert hello is not None
+        reason = self._owner.refusal_reason(self, hello)
+        apart = None if reason is not None else self._owner.why_kept_out(hello, notice, self.settings)
+        if apart is not None and notice is not None and self.dialled is None:
+            # So the other end finds the same.
+            self._greet(hello.protocol_version)
+            self.drain_and_close(f"refused: {apart}")
+        elif reason := reason or apart:
+            self._write(HANDSHAKE_EPOCH if self.dialled is None else hello.epoch, encode(Refusal(reason[:500])))
+            self.drain_and_close(f"refused: {reason}")
+        elif self.dialled is None:
+            self._peer_epoch = hello.epoch
+            self._greet(hello.protocol_version)
+            self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_handshake_size_bytes)
+            self.state = State.CONFIRMATION_EXPECTED
+        else:
+            self._peer_epoch = hello.epoch
+            self._write(hello.epoch, KEEP_ALIVE)
+            self._establish()
+
+    def _establish(self) -> None:
+        assert self.hello is not None
+        assert self._timer is not None
+        self._timer.cancel()
+        self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_message_size_bytes)
+        self.state = State.ESTABLISHED
+        self.established_at_s = self._loop.time()
+        self._watch_later()
+        self._owner.connection_established(self, self.hello)
+
+    def _watch_later(self) -> None:
+        due_at_s = self._loop.time() + self._limits.idle_timeout_s / 4
+        self._timer = self._loop.call_at(due_at_s, self._watch, due_at_s)
+
+    def _watch(self, due_at_s: float) -> None:
+        """Four times in `idle_timeout_s`: see whether the other end lives, and show that this one does."""
+        now_s = self._loop.time()
+        interval_s = self._limits.idle_timeout_s / 4
+        # The time in which this process stood still does not count. The other end may have had the same long entry.
+        self._received_at_s = min(now_s, self._received_at_s + max(0.0, now_s - due_at_s))
+        if now_s - self._received_at_s >= self._limits.idle_timeout_s:
+            self.close(f"nothing was received for {self._limits.idle_timeout_s} s")
+            return
+        # After a long pause of this process the keep-alive goes out before anything else can time out.
+        if now_s - self._sent_at_s >= interval_s and not self._outgoing:
+            self._write(self._peer_epoch, KEEP_ALIVE)
+        self._watch_later()
+
+    # Writing.
+
+    def _write(self, epoch: int, payload: bytes) -> None:
+        if not self._outgoing:
+            owner = self._owner
+            if not owner.unflushed and not owner.is_flush_expected:
+                self._loop.call_soon(owner.flush)
+            owner.unflushed.append(self)
+        self._outgoing.append(frame_header(epoch, payload))
+        if payload:
+            self._outgoing.append(payload)
+        self._outgoing_size_bytes += HEADER_SIZE_BYTES + len(payload)
+
+    def flush(self) -> None:
+        """Write what `send` took."""
+        if not self._outgoing:
+            return
+        if self.state is not State.CLOSED:
+            self._sent_at_s = self._loop.time()
+            self._transport.writelines(self._outgoing)
+        self._outgoing = []
+        self._outgoing_size_bytes = 0
+
+    def _set_closed(self, reason: str) -> None:
+        self.state = State.CLOSED
+        self.close_reason = reason
+        self._owner.connection_changed()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+
+Address = tuple[str, int]
+"""Host and port; config.Address is one."""
+
+
+log = get_logger()
+_random: Final = secrets.SystemRandom()
+"""Gives epochs, and the jitter of redialling."""
+
+_STRANGER_LOG_INTERVAL_S: Final = 1.0
+_LISTEN_BACKLOG: Final = 1024
+_REFUSED_KEPT_S: Final = 3.0
+"""Longer than a node takes to dial again."""
+_FAULTS_KEPT: Final = 4
+
+Waiting = TypeVar("Waiting", PeerConnection, asyncio.Task[None])
+
+
+class TlsContexts(NamedTuple):
+    """Mutual TLS: both contexts hold the node's own certificate and ask for the other's.
+
+    A certificate names its node by an alternative DNS name that equals the node id.
+    """
+
+    accepting: ssl.SSLContext
+    dialling: ssl.SSLContext
+
+
+class _Refused(NamedTuple):
+    """Why and when a node was kept out."""
+
+    reason: str
+    at_s: float
+    is_foreign: bool
+
+
+class TcpPeerTransport:
+    """The PeerTransport (messages.py) between processes.
+
+    `fresh` and `notice` are what this node says in a handshake, and `feature_level` is the level of its exchange. All
+    are asked at every handshake. The callbacks run on the loop that `start` ran on, for each peer in strict order:
+    connected, messages, disconnected. `peers` are those of the configuration; after `set_peers` they may also be about
+    nodes that are no peers. A ProtocolError that `on_message` raises ends that connection; any other exception goes to
+    the loop's exception handler, where the node halts. `listener` is a socket that is bound to `listen_address`
+    already, where the node has one. `settings` are those that all nodes must share.
+    """
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        cluster: str,
+        start: int,
+        listen_address: Address,
+        peers: Mapping[str, Address],
+        fresh: Callable[[], bool],
+        on_connected: Callable[[str, Hello], None],
+        on_disconnected: Callable[[str], None],
+        on_message: Callable[[str, Message], None],
+        limits: TransportLimits | None = None,
+        tls: TlsContexts | None = None,
+        listener: socket.socket | None = None,
+        feature_level: Callable[[], int] = lambda: 1,
+        notice: Callable[[], ClusterNotice] = ClusterNotice,
+        settings: Mapping[str, str] | None = None,
+    ) -> None:
+        assert node_id not in peers, "peers are the other nodes"
+        self._node_id = node_id
+        self._cluster = cluster
+        self._start_number = start
+        self._listen_address = listen_address
+        self._listener = listener
+        self._peers: dict[str, tuple[Address, ...]] = {peer: (address,) for peer, address in peers.items()}
+        self._is_configured = True
+        """The peers are those of the configuration, so nobody else is let in."""
+        self._fresh = fresh
+        self._feature_level = feature_level
+        self.notice = notice
+        self.own_settings: Final = settings or {}
+        self._refused: dict[str, _Refused] = {}
+        """By node, the oldest first."""
+        self._on_connected = on_connected
+        self._on_disconnected = on_disconnected
+        self.on_message = on_message
+        self._limits = limits or TransportLimits()
+        self._tls = tls
+        self._log = log.bind(node_id=node_id)
+        self._stopping = False
+        self.is_flush_expected = False
+        self._acceptor: Acceptor | None = None
+        self._knocking: dict[asyncio.Task[None], str] = {}
+        """The handshakes of TLS with strangers, the oldest first -> their sources."""
+        self._diallers: dict[str, asyncio.Task[None]] = {}
+        self._open: dict[PeerConnection, None] = {}
+        self._strangers: dict[PeerConnection, str] = {}
+        """Accepted and in the handshake of ours, the oldest first -> their sources."""
+        self._established: dict[str, PeerConnection] = {}
+        self.connected: tuple[str, ...] = ()
+        """The peers that can be sent to, sorted."""
+        self.unflushed: list[PeerConnection] = []
+        """The connections that were given something since the last `flush`."""
+        self._newest: tuple[Message | None, bytes] = (None, b"")
+        """What was encoded last."""
+        self._faults: dict[str, list[str]] = {}
+        """By peer: the last reasons that were logged since it was connected."""
+        self._stranger_faults_unlogged = 0
+        self._stranger_fault_logged_at_s = float("-inf")
+
+    # What the node asks for.
+
+    async def start(self) -> None:
+        """Listen and dial. Raises AddressInUseError, or ConfigError where the address is not this machine's."""
+        self._loop = asyncio.get_running_loop()
+        address = ListenAddress.for_peers(self._node_id, self._listen_address)
+        listener = self._listener or address.bind()
+        try:
+            self._acceptor = Acceptor(listener, self._take)
+            self._acceptor.start(_LISTEN_BACKLOG)
+        except OSError as error:
+            listener.close()
+            raise address.failure(error) from error
+        self._dial_peers()
+
+    def set_peers(self, peers: Mapping[str, tuple[Address, ...]]) -> None:
+        """The nodes to connect to, each with the addresses to try in turn. Before `start` or at any time after it.
+
+        No connection ends by this, since one end may know sooner than the other. For the same reason, any node of the
+        cluster is let in from now on.
+        """
+        assert self._node_id not in peers, "peers are the other nodes"
+        for peer in [peer for peer in self._diallers if peers.get(peer) != self._peers[peer]]:
+            self._diallers.pop(peer).cancel()
+        self._peers = dict(peers)
+        self._is_configured = False
+        if self._acceptor is not None and not self._stopping:
+            self._dial_peers()
+
+    def _dial_peers(self) -> None:
+        for peer, addresses in sorted(self._peers.items()):
+            if peer not in self._diallers and (self._node_id < peer or not self._is_configured):
+                self._diallers[peer] = asyncio.create_task(self._keep_connected(peer, addresses), name=f"dial {peer}")
+
+    @property
+    def listen_port(self) -> int:
+        """The port that is listened on: what the operating system chose, where the configured one is 0."""
+        assert self._acceptor is not None
+        return self._acceptor.port
+
+    @property
+    def kept_out(self) -> dict[str, str]:
+        """The nodes that were kept out lately, and why: they are `foreign`, or one end has weaker security."""
+        since_s = self._loop.time() - _REFUSED_KEPT_S
+        return {node: refused.reason for node, refused in self._refused.items() if refused.at_s >= since_s}
+
+    @property
+    def foreign(self) -> dict[str, str]:
+        """The nodes of `kept_out` that have the log of another cluster, or run twice."""
+        return {node: reason for node, reason in self.kept_out.items() if self._refused[node].is_foreign}
+
+    @property
+    def settings(self) -> dict[str, Mapping[str, str]]:
+        """The settings of this node and of those that are connected, by node."""
+        return {self._node_id: self.own_settings, **{peer: self._established[peer].settings for peer in self.connected}}
+
+    def send(self, peer: str, message: Message) -> bool:
+        connection = self._established.get(peer)
+        if connection is None:
+            return False
+        # Messages never change, so one that goes to several peers in turn is encoded for the first of them.
+        if message is not self._newest[0]:
+            self._newest = (message, encode(message))
+        return connection.send(self._newest[1])
+
+    def send_many(self, peers: Sequence[str], message: Message) -> tuple[str, ...]:
+        return tuple([peer for peer in peers if self.send(peer, message)])
+
+    def expect_flush(self) -> None:
+        """The caller will call `flush` before it returns to the loop. So what it sends needs no turn of the loop."""
+        self.is_flush_expected = True
+
+    def flush(self) -> None:
+        self.is_flush_expected = False
+        while self.unflushed:
+            self.unflushed.pop(0).flush()
+
+    async def stop(self) -> None:
+        """Write what was sent, as far as the peers take it in `drain_timeout_s`, and end all connections."""
+        self._stopping = True
+        self.flush()
+        diallers = tuple(self._diallers.values())
+        for dialler in diallers:
+            dialler.cancel()
+        await asyncio.gather(*diallers, return_exceptions=True)
+        if self._acceptor is not None:
+            self._acceptor.close()
+        knocking = tuple(self._knocking)
+        for task in knocking:
+            task.cancel()
+        await asyncio.gather(*knocking, return_exceptions=True)
+        open_connections = tuple(self._open)
+        for connection in open_connections:
+            connection.drain_and_close("this node is stopping")
+        for connection in open_connections:
+            await connection.ended.wait()
+
+    # Accepting.
+
+    def _take(self, connection: socket.socket, source: str) -> None:
+        task = asyncio.create_task(self._meet(connection, source), name="meet stranger")
+        self._knocking[task] = source
+        task.add_done_callback(partial(self._met, connection))
+        oldest = self._one_too_many(self._knocking, source)
+        if oldest is not None:
+            oldest.cancel()
+
+    async def _meet(self, connection: socket.socket, source: str) -> None:
+        fault = await connect_protocol(
+            connection,
+            lambda: cast("asyncio.Protocol", self._new_connection(dialled=None)),
+            tls=self._tls.accepting if self._tls else None,
+            handshake_timeout_s=self._limits.handshake_timeout_s,
+            shutdown_timeout_s=self._limits.drain_timeout_s,
+        )
+        if fault is not None:
+            self._stranger_failed(source, None, f"the connection was not established: {fault}")
+
+    def _met(self, connection: socket.socket, task: asyncio.Task[None]) -> None:
+        self._knocking.pop(task, None)
+        if task.cancelled():
+            connection.close()
+        else:
+            task.result()
+
+    def _one_too_many(self, waiting: dict[Waiting, str], source: str) -> Waiting | None:
+        """The one that has to go, taken out of `waiting`, whose values are sources and whose last one has just come.
+
+        A real peer is through its handshake within milliseconds; the one that waits longest is the idle one.
+        """
+        of_source = [one for one, its_source in waiting.items() if its_source == source]
+        if len(of_source) > self._limits.max_strangers_per_source:
+            oldest = of_source[0]
+        elif len(waiting) > self._limits.max_strangers:
+            oldest = next(iter(waiting))
+        else:
+            return None
+        del waiting[oldest]
+        return oldest
+
+    # Dialling.
+
+    async def _keep_connected(self, peer: str, addresses: tuple[Address, ...]) -> None:
+        limits = self._limits
+        delay_s = limits.redial_min_delay_s
+        may_be_dialled = peer < self._node_id
+        for address in cycle(addresses):  # Without any, the peer has to dial.
+            while may_be_dialled or peer in self._established:
+                if peer in self._established:
+                    await self._established[peer].ended.wait()
+                if peer < self._node_id:
+                    await asyncio.sleep(limits.wait_to_be_dialled_s * _random.uniform(0.5, 1.0))
+                may_be_dialled = False
+            for protocol_version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
+                connection = await self._dial(peer, address, protocol_version)
+                if connection is None:
+                    break
+                await connection.ended.wait()
+                connected_s = self._loop.time() - connection.established_at_s
+                may_be_dialled = connected_s >= 0
+                if connected_s >= limits.redial_max_delay_s:
+                    delay_s = limits.redial_min_delay_s
+                if not _may_speak_an_older_version(connection):
+                    break
+            await asyncio.sleep(delay_s * _random.uniform(0.5, 1.0) / len(addresses))
+            delay_s = min(2 * delay_s, limits.redial_max_delay_s)
+
+    async def _dial(self, peer: str, address: Address, protocol_version: int) -> PeerConnection | None:
+        connection = self._new_connection(dialled=peer, protocol_version=protocol_version)
+        is_made = False
+        try:
+            async with asyncio.timeout(self._limits.handshake_timeout_s):
+                await self._loop.create_connection(
+                    lambda: cast("asyncio.Protocol", connection),
+                    *address,
+                    ssl=self._tls.dialling if self._tls else None,
+                    server_hostname=peer if self._tls else None,
+                )
+            is_made = True
+        except OSError as error:  # TimeoutError and ssl.SSLError are among them.
+            reason = str(error) or f"the connection was not established within {self._limits.handshake_timeout_s} s"
+            self._peer_failed(peer, f"it cannot be reached at {address[0]}:{address[1]}: {reason}")
+            return None
+        finally:
+            if not is_made:
+                connection.abandon()
+        return connection
+
+    def _new_connection(self, dialled: str | None, protocol_version: int = PROTOCOL_VERSION) -> PeerConnection:
+        epoch = _random.randrange(1, 2**63)
+        return PeerConnection(self, self._limits, epoch=epoch, dialled=dialled, protocol_version=protocol_version)
+
+    # What connections tell.
+
+    def connection_changed(self) -> None:
+        """One can be sent to, or no longer."""
+        self.connected = tuple(sorted(peer for peer, end in self._established.items() if not end.closed))
+
+    def connection_opened(self, connection: PeerConnection) -> None:
+        self._open[connection] = None
+        if self._stopping:
+            connection.close("this node is stopping")
+            return
+        if connection.dialled is not None:
+            return
+        self._strangers[connection] = connection.source
+        oldest = self._one_too_many(self._strangers, connection.source)
+        if oldest is not None:
+            oldest.close("too many connections are still in their handshake")
+
+    def own_hello(self, epoch: int, protocol_version: int) -> Hello:
+        return Hello(protocol_version, self._cluster, self._node_id, self._start_number, self._fresh(), epoch)
+
+    def refusal_reason(self, connection: PeerConnection, hello: Hello) -> str | None:
+        """Why this node cannot accept `hello`, in words that say what to do; None if it can."""
+        own, other, dialled, level = self._node_id, hello.node_id, connection.dialled, self._feature_level()
+        may_know_more = not hello.fresh and (self._fresh() or self.notice().binding is not None)
+        is_closed = self._is_configured and not may_know_more
+        if other not in self._peers and not is_closed:
+            unknown = self._established.keys() - self._peers.keys() - {other}
+            if len(unknown) >= self._limits.max_unknown_nodes:
+                return f"node {own} is connected to too many nodes that it does not know: {sorted(unknown)}"
+        if not OLDEST_PROTOCOL_VERSION <= hello.protocol_version <= PROTOCOL_VERSION:
+            return (
+                f"node {other} uses protocol version {hello.protocol_version}, but node {own} supports versions "
+                f"{OLDEST_PROTOCOL_VERSION} to {PROTOCOL_VERSION}: run the same release of raftbook on both"
+            )
+        if hello.cluster != self._cluster:
+            return (
+                f"node {other} belongs to cluster {hello.cluster!r}, but node {own} to {self._cluster!r}: check the "
+                "cluster name and the peer addresses in both configurations"
+            )
+        if hello.protocol_version < RELEASE_VERSION and level > 1:
+            # It would misunderstand the log, and would have to be rebuilt.
+            return (
+                f"node {other} runs a release without feature levels, but the cluster has level {level}: install the "
+                "release of the other nodes there"
+            )
+        if hello.protocol_version < SETTINGS_VERSION and level >= SETTINGS_LEVEL:
+            # It would stop at that level anyway. Until then it could enter commands, with any settings.
+            return (
+                f"node {other} runs a release that does not know feature level {level} of the cluster: install the "
+                "release of the other nodes there"
+            )
+        if other == own:
+            return (
+                f"both ends of the connection are node {own}: give every node its own id and peer address, and start "
+                "each node only once"
+            )
+        if is_closed and other not in self._peers:
+            return f"node {other} is not in the configuration of node {own}: give all nodes the same configuration"
+        if dialled is not None and other != dialled:
+            return f"node {other} answered at the address of node {dialled}: check the peer addresses"
+        if is_closed and dialled is None and own < other:
+            return (
+                f"node {other} connected to node {own}, but the node with the smaller id must open the connection: "
+                "check the peer addresses"
+            )
+        if self._tls and other not in connection.certified_names():
+            return f"the certificate of node {other} does not contain its id: create one with the DNS name {other}"
+        connected = self._established.get(other)
+        if connected is not None and connected.hello is not None and 0 < hello.start < connected.hello.start:
+            # If each replaced the other again and again, both would confirm entries and vote.
+            reason = (
+                f"node {other} runs twice, and {own} talks only to the process that started last (at "
+                f"{connected.source}), not to the other one (at {connection.source}): stop one of them"
+            )
+            self._keep_out(other, reason, is_foreign=True)
+            return reason
+        return None
+
+    def why_kept_out(self, hello: Hello, notice: ClusterNotice | None, settings: Mapping[str, str]) -> str | None:
+        """Why this node and one that has passed `refusal_reason` stay apart; None if they may connect."""
+        other = hello.node_id
+        if reason := why_apart(self._node_id, self.notice(), other, notice):
+            has_log = not hello.fresh if notice is None else notice.commit_index > 0
+            if has_log:
+                self._keep_out(other, reason, is_foreign=True)
+        elif reason := why_weaker(self._node_id, self.own_settings, other, settings):
+            self._keep_out(other, reason, is_foreign=False)
+        return reason
+
+    def _keep_out(self, peer: str, reason: str, *, is_foreign: bool) -> None:
+        self._refused.pop(peer, None)
+        self._refused[peer] = _Refused(reason, self._loop.time(), is_foreign)
+        if len(self._refused) > self._limits.max_unknown_nodes:
+            del self._refused[next(iter(self._refused))]
+
+    def connection_established(self, connection: PeerConnection, hello: Hello) -> None:
+        peer = hello.node_id
+        self._strangers.pop(connection, None)
+        earlier = self._established.get(peer)
+        if earlier is not None and self._loses_crossing(connection, earlier):
+            connection.close("both nodes connected at the same time, and the other connection stays")
+            return
+        if earlier is not None:
+            del self._established[peer]
+            earlier.close("a newer connection replaced it")
+            self._on_disconnected(peer)
+        self._established[peer] = connection
+        self.connection_changed()
+        self._faults.pop(peer, None)
+        self._refused.pop(peer, None)
+        self._log.info(
+            "peer_connected", peer=peer, start=hello.start, fresh=hello.fresh, dialled=bool(connection.dialled)
+        )
+        self._on_connected(peer, hello)
+
+    def _loses_crossing(self, newer: PeerConnection, earlier: PeerConnection) -> bool:
+        """Two nodes that dial each other at once must keep the same connection, whichever each saw last."""
+        assert newer.hello is not None
+        assert earlier.hello is not None
+        is_smaller = self._node_id < newer.peer
+        return (
+            not earlier.closed
+            and newer.hello.start == earlier.hello.start
+            and newer.established_at_s - earlier.established_at_s < self._limits.handshake_timeout_s
+            and (earlier.dialled is not None) == is_smaller
+            and (newer.dialled is not None) != is_smaller
+        )
+
+    def connection_ended(self, connection: PeerConnection) -> None:
+        """Once for every connection that was opened; `close_reason` says why."""
+        self._open.pop(connection, None)
+        self._strangers.pop(connection, None)
+        if connection.hello is not None and self._established.get(connection.peer) is connection:
+            del self._established[connection.peer]
+            self.connection_changed()
+            self._log.warning("peer_disconnected", peer=connection.peer, reason=connection.close_reason)
+            self._on_disconnected(connection.peer)
+        elif connection.dialled is not None:
+            if not _may_speak_an_older_version(connection):
+                self._peer_failed(connection.dialled, connection.close_reason)
+        elif connection.established_at_s == float("inf"):
+            claimed_node_id = connection.hello.node_id if connection.hello else None
+            self._stranger_failed(connection.source, claimed_node_id, connection.close_reason)
+
+    # Logging that a peer or a stranger cannot flood.
+
+    def _peer_failed(self, peer: str, reason: str) -> None:
+        """Log why a peer cannot be connected to, once for each reason."""
+        logged = self._faults.get(peer, [])
+        if reason not in logged:
+            self._faults[peer] = [*logged, reason][-_FAULTS_KEPT:]
+            self._log.warning("peer_not_connected", peer=peer, reason=reason)
+
+    def _stranger_failed(self, source: str, claimed_node_id: str | None, reason: str) -> None:
+        """Log why an accepted connection did not become a peer's, at most once a second."""
+        now_s = self._loop.time()
+        if now_s - self._stranger_fault_logged_at_s < _STRANGER_LOG_INTERVAL_S:
+            self._stranger_faults_unlogged += 1
+            return
+        self._log.warning(
+            "handshake_failed",
+            source=source,
+            claimed_node_id=claimed_node_id,
+            reason=reason,
+            unlogged=self._stranger_faults_unlogged,
+        )
+        self._stranger_faults_unlogged = 0
+        self._stranger_fault_logged_at_s = now_s
+
+
+def _may_speak_an_older_version(connection: PeerConnection) -> bool:
+    """Whether a dialled peer refused the protocol version, and this end has an older one to try."""
+    return connection.is_version_refused and connection.protocol_version > OLDEST_PROTOCOL_VERSION

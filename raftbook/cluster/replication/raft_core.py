@@ -1,0 +1,229 @@
+"""PySyncObj's Raft core under plain names. Only this file and syncobj.py use its private ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.membership import Voters
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.syncobj import NEVER_S, CoreCallbacks, PeerNode, make_core
+
+FOLLOWER: Final = 0
+CANDIDATE: Final = 1
+LEADER: Final = 2
+
+
+class RaftCore:
+    """One member's Raft state under plain names. Indexes start at 1; index 0 is the empty log."""
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        voters: Voters,
+        journal: Journal,
+        callbacks: CoreCallbacks,
+        clock: Callable[[], float],
+        settings: RaftSettings,
+    ) -> None:
+        self._clock = clock
+        self._settings = settings
+        nodes = {node: PeerNode(node, number) for number, node in enumerate(sorted({*voters, node_id}), start=1)}
+        self._self_node = nodes.pop(node_id)
+        self._nodes = nodes
+        """The other voters, and all others that were ever connected."""
+        self._callbacks = callbacks
+        self.commit_is_due = True
+        """An acknowledgement has come that may commit something, which `tick` finds out."""
+        self._review_at = float("-inf")
+        """Of a leader: when it has to step down, unless a majority has answered since."""
+        self._core = make_core(self._self_node, list(nodes.values()), journal, callbacks, settings)
+        self._journal = journal
+
+    # What the core knows.
+
+    @property
+    def role(self) -> int:
+        role: int = self._core._SyncObj__raftState
+        return role
+
+    @property
+    def term(self) -> int:
+        term: int = self._core._SyncObj__raftCurrentTerm
+        return term
+
+    @property
+    def leader(self) -> str | None:
+        node = self._core._SyncObj__raftLeader
+        return None if node is None else str(node.node_id)
+
+    @property
+    def commit_index(self) -> int:
+        index: int = self._core._SyncObj__raftCommitIndex
+        return index
+
+    @property
+    def applied_index(self) -> int:
+        index: int = self._core._SyncObj__raftLastApplied
+        return index
+
+    @applied_index.setter
+    def applied_index(self, index: int) -> None:
+        self._core._SyncObj__raftLastApplied = index
+
+    @property
+    def noop_index(self) -> int | None:
+        """Index of the no-op with which this leader opened its term; None before it first led."""
+        index: int | None = self._core._SyncObj__noopIDx
+        return index
+
+    def set_match_index(self, peer: str, index: int) -> None:
+        self._core._SyncObj__raftMatchIndex[self._node(peer)] = index
+        if index > self._core._SyncObj__raftCommitIndex:
+            self.commit_is_due = True
+
+    def heard_from(self, peer: str) -> None:
+        """Note that a peer answered: a leader that a majority of the voters stopped answering steps down."""
+        self._core._SyncObj__lastResponseTime[self._node(peer)] = self._clock()
+
+    def excuse_silence(self) -> None:
+        """A leader counts all peers as if they had just answered."""
+        times = self._core._SyncObj__lastResponseTime
+        for node in times:
+            times[node] = self._clock()
+
+    def answered_at(self, peer: str) -> float:
+        """When `peer` last answered this leader. For a voter at least when it got its vote, or this leader began."""
+        return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))
+
+    # What is done to the core.
+
+    def set_voters(self, voters: Voters) -> None:
+        """Whom it asks for votes, and whose acknowledgements commit, besides this member."""
+        core = self._core
+        others = {self._node(voter) for voter in voters if voter != self._self_node.id}
+        for node in others - core._SyncObj__otherNodes:
+            core._SyncObj__raftMatchIndex[node] = 0
+            # Otherwise a leader would miss its answers at once, and step down.
+            core._SyncObj__lastResponseTime[node] = self._clock()
+        core._SyncObj__otherNodes = others
+        self.commit_is_due = True
+
+    def _node(self, node_id: str) -> PeerNode:
+        node = self._nodes.get(node_id)
+        if node is None:
+            node = self._nodes[node_id] = PeerNode(node_id, len(self._nodes) + 2)
+        return node
+
+    def tick(self) -> None:
+        """Let the core do what is due: commit, apply, send a heartbeat, step down.
+
+        This is called at every step, so it runs the core only if there may be something to do. A follower only applies
+        entries, since it campaigns on demand. A leader has more to do after an acknowledgement that may commit
+        something, or when a heartbeat is due.
+        """
+        core = self._core
+        if core._SyncObj__raftState == LEADER:
+            now = self._clock()
+            if self.commit_is_due or now >= self._review_at or now > core._SyncObj__newAppendEntriesTime:
+                self.commit_is_due = not core._SyncObj__otherNodes
+                core.doTick(0.0)
+                if self.commit_is_due:
+                    # Who alone has a vote commits by itself, also what its disk does not have yet. Count that again.
+                    core._SyncObj__raftCommitIndex = min(self.commit_index, self._journal.durable_index)
+                self._review_at = self._majority_answered_at() + self._settings.fallback_timeout_s
+                return
+        self._callbacks.apply_committed()
+
+    def _majority_answered_at(self) -> float:
+        """The last time at which a majority, this leader among it, had answered. O(voters)."""
+        others, times = self._core._SyncObj__otherNodes, self._core._SyncObj__lastResponseTime
+        if not others:
+            return float("inf")
+        answered_at = sorted([times[node] for node in others], reverse=True)
+        return float(answered_at[(len(answered_at) - 1) // 2])
+
+    def add(self, command: bytes) -> int:
+        """Append a command to the log; returns its index. The caller knows that this node leads, and sends it."""
+        assert self.role == LEADER
+        index = self._journal.last_index + 1
+        self._journal.add(command, index, self.term)
+        return index
+
+    def connected(self, peer: str) -> None:
+        self._core._SyncObj__onNodeConnected(self._node(peer))
+
+    def disconnected(self, peer: str) -> None:
+        self._core._SyncObj__onNodeDisconnected(self._node(peer))
+
+    @property
+    def leader_due_at(self) -> float:
+        """When a leader has to send a heartbeat or to step down, if nothing else happens before."""
+        return min(self._review_at, self._core._SyncObj__newAppendEntriesTime) if self._nodes else float("inf")
+
+    def heartbeat_sent(self) -> None:
+        self._core._SyncObj__newAppendEntriesTime = self._clock() + self._settings.heartbeat_s
+
+    def campaign(self) -> None:
+        """Stand for election now: the core raises its term, votes for itself and asks for votes."""
+        self._core._SyncObj__raftElectionDeadline = float("-inf")
+        self._core.doTick(0.0)
+        # Also where the core could not: it must not do so later, when nobody has granted a pre-vote.
+        self._core._SyncObj__raftElectionDeadline = self._clock() + NEVER_S
+
+    def vote_requested(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+        message = {"type": "request_vote", "term": term, "last_log_index": last_index, "last_log_term": last_term}
+        self._core._SyncObj__onMessageReceived(self._node(peer), message)
+
+    def vote_received(self, peer: str, term: int) -> None:
+        self._core._SyncObj__onMessageReceived(self._node(peer), {"type": "response_vote", "term": term})
+
+    def append(
+        self,
+        peer: str,
+        term: int,
+        previous: tuple[int, int],
+        commit_index: int,
+        entries: Sequence[tuple[bytes, int, int]],
+    ) -> None:
+        """Follow `peer`, drop what stands after `previous` (index, term), append `entries` (command, index, term)."""
+        message = {
+            "type": "append_entries",
+            "term": term,
+            "commit_index": commit_index,
+            "prevLogIdx": previous[0],
+            "prevLogTerm": previous[1],
+            "entries": entries,
+        }
+        self._core._SyncObj__onMessageReceived(self._node(peer), message)
+
+    def adopt_term(self, term: int) -> None:
+        """A peer is in a later term: join it as a follower that has not voted."""
+        assert term > self.term
+        self._core._SyncObj__setCurrentTerm(term, None)
+        self.step_down()
+
+    def follow(self, peer: str, term: int) -> None:
+        """Follow `peer`, the leader of `term`."""
+        if term > self.term:
+            self.adopt_term(term)
+        self._core._SyncObj__setState(FOLLOWER)
+        self._core._SyncObj__raftLeader = self._node(peer)
+
+    def step_down(self) -> None:
+        """Lead no longer: this member could not keep what a leader promises."""
+        self._core._SyncObj__setState(FOLLOWER)
+        self._core._SyncObj__raftLeader = None
+
+    def forget_leader(self) -> None:
+        """The leader has not been heard for long; whoever speaks next is followed."""
+        self._core._SyncObj__raftLeader = None
+
+    def vote_for(self, leader: str) -> None:
+        """A member that may vote from now on has no vote left in the term of the leader that it joined."""
+        self._core._SyncObj__setCurrentTerm(self.term, leader)
+
+    def raise_commit_index(self, index: int) -> None:
+        self._core._SyncObj__raftCommitIndex = max(self.commit_index, index)

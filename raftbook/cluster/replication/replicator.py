@@ -1,0 +1,207 @@
+"""What the leader sends to each follower, and what the answers mean.
+
+Takes the place of PySyncObj's sender, which copies the whole log for a follower that is far behind, goes back over
+what was acknowledged, and never limits what is under way. The states are those of etcd's raft (tracker/progress.go):
+
+- *probing*: it is unknown where the follower's log agrees; one append is under way, and repeated without entries
+  while no answer comes, so that a slow link is not flooded.
+- *replicating*: appends are pipelined, up to `window_bytes` without an acknowledgement.
+- *snapshotting*: the follower needs entries that are no longer held; a snapshot is on its way.
+
+A follower that is *paused*, since it has no room for more, gets heartbeats alone, whatever its state.
+
+An *observer*, which has no vote, gets committed entries only, and one append at a time. While one is under way, the
+next entries gather. So an observer costs the leader few messages, however many entries there are.
+
+Invariant of each follower: 0 <= match_index < next_index <= last_index + 1.
+
+An acknowledgement counts towards a commit only as far as the leader's own log is on disk. So leader and followers
+write at the same time, and yet what is committed is on the disks of a majority, the leader's among them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.membership import Voters
+from raftbook.cluster.replication.network.messages import AppendEntries, AppendReply
+from raftbook.cluster.replication.ordered_log import RaftSettings
+
+
+@dataclass(slots=True)
+class Progress:
+    """What the leader knows of one follower."""
+
+    next_index: int
+    match_index: int = 0
+    is_voter: bool = False
+    """Only the acknowledgements of voters count towards a commit."""
+    is_probing: bool = True
+    sent_at: float = float("-inf")
+    """When the last append was sent; minus infinity if nothing was sent since the follower is probed."""
+    needs_snapshot: bool = False
+    unacknowledged: deque[tuple[int, int]] = field(default_factory=deque)
+    """(last index, bytes) of each append that is under way, oldest first."""
+    in_flight_bytes: int = 0
+
+    def sent(self, last_index: int, size_bytes: int) -> None:
+        self.unacknowledged.append((last_index, size_bytes))
+        self.in_flight_bytes += size_bytes
+        self.next_index = last_index + 1
+
+    def acknowledged(self, match_index: int, base_index: int) -> None:
+        """The follower's log agrees up to `match_index`; `base_index` is the last entry that is no longer held."""
+        while self.unacknowledged and self.unacknowledged[0][0] <= match_index:
+            self.in_flight_bytes -= self.unacknowledged.popleft()[1]
+        self.match_index = max(self.match_index, match_index)
+        if self.match_index >= self.next_index - 1:
+            self.next_index = self.match_index + 1
+            self.is_probing = False
+            # An empty log agrees up to 0, which leads nowhere.
+            self.needs_snapshot = self.match_index < base_index
+
+    def probe_from(self, next_index: int) -> None:
+        self.next_index = max(next_index, self.match_index + 1)
+        self.is_probing = True
+        self.sent_at = float("-inf")
+        self.unacknowledged.clear()
+        self.in_flight_bytes = 0
+
+
+class Replicator:
+    """The leader's view of its followers, for one term. O(1) a message, apart from the entries it carries."""
+
+    def __init__(self, journal: Journal, send: Callable[[str, AppendEntries], bool], settings: RaftSettings) -> None:
+        self._journal = journal
+        self._send = send
+        self._settings = settings
+        self.voters: Voters = ()
+        """All others are observers."""
+        self._progress: dict[str, Progress] = {}
+        self.paused: set[str] = set()
+        """Those that get no entries, in this term and later ones."""
+        self.term = 0
+        """The term for which `lead` was called last."""
+        self._newest: tuple[tuple[int, int, int], AppendEntries, int] | None = None
+        """(index, commit index, last index that may be sent), the append of that, and the bytes of its commands."""
+
+    def lead(self, term: int, peers: tuple[str, ...], next_index: int) -> None:
+        """Begin a term of leadership: nothing is known of anyone. `peers` are those that are connected and followed."""
+        self.term = term
+        self._newest = None
+        self._progress = {peer: Progress(next_index) for peer in peers}
+
+    def progress(self, peer: str) -> Progress:
+        """What is known of a follower. Of a new one nothing, so the first append has no entries (see `Standing`)."""
+        progress = self._progress.get(peer)
+        if progress is None:
+            progress = self._progress[peer] = Progress(self._journal.last_index + 1)
+        return progress
+
+    def connected(self, peer: str) -> None:
+        """A new connection: what was under way on the old one is lost, and the follower may have another disk."""
+        self._progress.pop(peer, None)
+
+    def replicate(self, peer: str, commit_index: int, now: float) -> None:
+        """Send what the follower lacks, as far as it may and the window allows; at the least, that this node leads."""
+        progress = self.progress(peer)
+        if progress.next_index <= self._journal.base_index:
+            progress.needs_snapshot = True
+        if self._send_entries(peer, progress, commit_index):
+            progress.sent_at = now
+        elif now - progress.sent_at >= self._settings.heartbeat_s * 0.9:
+            progress.sent_at = now
+            self._send_heartbeat(peer, self._fitting_index(peer, progress), commit_index)
+
+    def _send_entries(self, peer: str, progress: Progress, commit_index: int) -> bool:
+        """False if there is nothing to send, or something is under way that has to be answered first."""
+        if progress.needs_snapshot:
+            return False
+        if progress.is_probing:
+            if progress.sent_at == float("-inf"):
+                self._send_from(peer, progress.next_index, commit_index)
+                return True
+            return False
+        first_index = progress.next_index
+        while progress.next_index <= self._end_index(peer, commit_index) and self._has_room(peer, progress):
+            sent = self._send_from(peer, progress.next_index, commit_index)
+            if sent is None:
+                return True
+            progress.sent(*sent)
+        return progress.next_index > first_index
+
+    def _end_index(self, peer: str, commit_index: int) -> int:
+        """The last entry that `peer` may get now."""
+        if peer in self.paused:
+            return 0
+        return self._journal.last_index if peer in self.voters else commit_index
+
+    def _has_room(self, peer: str, progress: Progress) -> bool:
+        return progress.in_flight_bytes < (self._settings.window_bytes if peer in self.voters else 1)
+
+    def _fitting_index(self, peer: str, progress: Progress) -> int:
+        """The last entry with which the follower's log should agree when a heartbeat arrives."""
+        if progress.needs_snapshot:
+            return 0
+        return progress.next_index - 1 if self._has_room(peer, progress) else progress.match_index
+
+    def _send_heartbeat(self, peer: str, previous_index: int, commit_index: int) -> None:
+        """An append without entries. Where the log no longer holds the previous entry, index 0 fits every log."""
+        term = self._journal.term_at(previous_index)
+        previous = (0, 0) if term is None else (previous_index, term)
+        self._send(peer, AppendEntries(self.term, *previous, commit_index, ()))
+
+    def _send_from(self, peer: str, index: int, commit_index: int) -> tuple[int, int] | None:
+        """Send one append with entries from `index` on; (last index, bytes) of it, None if it could not be sent."""
+        append, size_bytes = self._append_from(index, commit_index, self._end_index(peer, commit_index))
+        if not self._send(peer, append):
+            return None
+        return index - 1 + len(append.entries), size_bytes
+
+    def _append_from(self, index: int, commit_index: int, end_index: int) -> tuple[AppendEntries, int]:
+        """An append and the bytes of its commands.
+
+        All followers that are at the same place, as they nearly always are, get the very same object: it is put
+        together once, and encoded once by the transport.
+        """
+        # A leader's own log only grows.
+        place = (index, commit_index, end_index)
+        if self._newest is None or self._newest[0] != place:
+            entries = self._journal.batch_from(index, end_index, self._settings.append_limit_bytes)
+            previous_term = self._journal.term_at(index - 1)
+            assert previous_term is not None
+            body = tuple([(entry.term, entry.command) for entry in entries])
+            append = AppendEntries(self.term, index - 1, previous_term, commit_index, body)
+            self._newest = (place, append, sum([len(entry.command) for entry in entries]))
+        return self._newest[1:]
+
+    def answered(self, peer: str, reply: AppendReply) -> bool:
+        """Take a follower's answer in; True if there is something to send to it now.
+
+        A refusal carries the index that did not fit in `match_index`. One that does not speak of the append
+        that is under way is late: its cause has been dealt with.
+        """
+        progress = self.progress(peer)
+        progress.is_voter = reply.is_voter
+        if reply.success:
+            if reply.match_index > self._journal.last_index:
+                return False
+            was_limited = progress.is_probing or not self._has_room(peer, progress)
+            progress.acknowledged(reply.match_index, self._journal.base_index)
+            may_go_on = was_limited and not progress.needs_snapshot and peer not in self.paused
+            return may_go_on and progress.next_index <= self._journal.last_index
+        refused_index = reply.match_index
+        if progress.needs_snapshot or refused_index <= progress.match_index:
+            return False
+        if progress.is_probing and refused_index != progress.next_index - 1:
+            return False
+        progress.probe_from(min(reply.next_index, refused_index))
+        return True
+
+    def countable_match(self, peer: str) -> int:
+        """The follower's match as far as it may count towards a commit: no further than the leader's own disk."""
+        progress = self.progress(peer)
+        return min(progress.match_index, self._journal.durable_index) if progress.is_voter else 0

@@ -1,0 +1,200 @@
+"""Snapshots of the replicated state on disk, and those that come from a peer.
+
+snapshot_files.py has their form. An own one gets its final name when it is accepted: what nobody has accepted, since no
+majority was known to have the same state, is void after a restart.
+
+**A damaged newest snapshot is never passed over**, though the older one may be sound: the log may have been
+compacted beyond the older one, and a disk that has altered one file is not to be trusted in silence with the
+next. `latest` refuses, names the damaged file, and says what helps: rebuild from the peers, or, where an older
+sound snapshot meets the log, move the damaged file away. With `log_base_index` it also refuses a newest snapshot that
+ends before the log begins.
+
+The newest two are kept; the older serves a transfer to a peer that began before the newest was made.
+
+`write` may run in a forked child: it takes no lock, logs nothing and changes nothing of the store in memory. The parent
+then calls `accept`, and has what that supersedes removed in a thread, or `adopt`, which does both.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.snapshot_files import (
+    SnapshotFiles,
+    SnapshotInfo,
+    body_digest,
+    encode_header,
+    snapshot_name,
+)
+from raftbook.cluster.replication.storage.write_ahead_log import Identity
+from raftbook.errors import NotHeldError, SnapshotError, StorageFullError
+
+__all__ = ["SnapshotInfo", "SnapshotStore", "body_digest"]
+
+_TEMPORARY_NAME: Final = re.compile(r"(snapshot|incoming)-.*\.tmp", re.ASCII)
+_INCOMING_NAME: Final = "incoming-snapshot.tmp"
+_KEPT: Final = 2
+
+
+class SnapshotStore(SnapshotFiles):
+    """The snapshots of one node's folder. The caller holds the folder's lock.
+
+    Opening removes what a crash left half-written. Every method raises StorageError where the disk refuses.
+    """
+
+    _disk: Disk
+
+    def __init__(self, disk: Disk, identity: Identity) -> None:
+        super().__init__(disk, identity)
+        self._latest: SnapshotInfo | None = None
+        for name in disk.names():
+            if _TEMPORARY_NAME.fullmatch(name):
+                disk.remove(name)
+
+    def latest(self, log_base_index: int = 0) -> SnapshotInfo | None:
+        """The newest snapshot, verified from end to end the first time (O(bytes), in pieces of 1 MiB), or None.
+
+        SnapshotError: it is damaged, or the log begins after it (`log_base_index`). DataFolderError: it is
+        another cluster's, or another version's.
+        """
+        if self._latest is None:
+            held = self.indexes()
+            if held:
+                info = self.read_header(*held[-1])
+                self.verify_body(info)
+                self._latest = info
+        index = 0 if self._latest is None else self._latest.index
+        if index < log_base_index:
+            newest = "there is no snapshot" if self._latest is None else f"the newest snapshot ends at entry {index}"
+            folder, advice = self._disk.path(""), self.how_to_rebuild()
+            raise SnapshotError(f"the log in {folder} starts after entry {log_base_index}, but {newest}; {advice}")
+        return self._latest
+
+    def write(self, index: int, term: int, body: bytes) -> SnapshotInfo:
+        """Puts a snapshot on the disk, safe in a forked child; it counts for nothing before `accept`. O(bytes)."""
+        info = SnapshotInfo(index, term, len(body), body_digest(body))
+        temporary = _temporary_name(index, term, os.getpid())
+        self._disk.create(temporary)
+        self._disk.append(temporary, encode_header(self._cluster, info))
+        self._disk.append(temporary, body)
+        self._disk.sync(temporary)
+        self._disk.rename(temporary, _written_name(index, term))
+        return info
+
+    def drop_unfinished(self, index: int, term: int, process_id: int) -> None:
+        """Removes what `write` has left in the child `process_id`, which failed: on a full disk it is in the way."""
+        temporary = _temporary_name(index, term, process_id)
+        if temporary in self._disk.names():
+            self._disk.remove(temporary)
+
+    def accept(self, index: int, term: int) -> SnapshotInfo:
+        """A child has written this snapshot, or it came from the leader: it is the newest from now on.
+
+        Where a newer one has come while it waited, that one stays the newest, and what a child has written goes. Its
+        name is durable when the directory has been synced: `remove` and `WriteAheadLog.compact` do that first.
+        Reads the header and compares the length, not the body. SnapshotError as in `latest`.
+        """
+        written = _written_name(index, term)
+        if written in self._disk.names():
+            if self._latest is not None and index <= self._latest.index:
+                self._disk.remove(written)
+                return self._latest
+            self._disk.rename(written, snapshot_name(index, term))
+        elif self._latest is not None and (index, term) not in self.indexes():
+            # It came from the leader, and waited for so long that it was superseded.
+            return self._latest
+        info = self.read_header(index, term)
+        if self._latest is None or index >= self._latest.index:
+            self._latest = info
+        return info
+
+    def superseded(self) -> list[tuple[int, int]]:
+        """(index, term) of those older than the newest two. They are not read any more, and may be removed."""
+        return self._accepted()[:-_KEPT]
+
+    def remove(self, snapshots: list[tuple[int, int]]) -> None:
+        """Removes those of these, which are superseded, that are still there: it may have been asked for twice.
+
+        From any thread, but one at a time; blocks as long as the file system does.
+        """
+        held = set(self.indexes())
+        found = [snapshot for snapshot in snapshots if snapshot in held]
+        if not found:
+            return
+        # The newer ones may have got their names just now, and a loss of power must not leave the node without any.
+        self._disk.sync_directory()
+        for index, term in found:
+            self._disk.remove(snapshot_name(index, term))
+        self._disk.sync_directory()
+
+    def adopt(self, index: int, term: int) -> SnapshotInfo:
+        """`accept`, and what is superseded by it goes at once."""
+        info = self.accept(index, term)
+        self.remove(self.superseded())
+        return info
+
+    def _accepted(self) -> list[tuple[int, int]]:
+        """Without one from a peer that has just been put in place."""
+        latest = self._latest
+        return [] if latest is None else [held for held in self.indexes() if held <= (latest.index, latest.term)]
+
+    def read_chunk(self, info: SnapshotInfo, offset: int, size_bytes: int) -> bytes:
+        """Part of the body, for a peer; short only at its end. NotHeldError where the snapshot has been removed."""
+        assert 0 <= offset <= info.size_bytes
+        assert size_bytes > 0
+        if (info.index, info.term) not in self._accepted()[-_KEPT:]:
+            raise NotHeldError(f"the snapshot of entry {info.index} was removed; send the newest one instead")
+        return super().read_chunk(info, offset, size_bytes)
+
+    # A snapshot that comes from a peer in pieces (SnapshotCollector).
+
+    def start_incoming(self, info: SnapshotInfo) -> None:
+        self.drop_incoming()
+        free_bytes = self._disk.free_bytes()
+        if info.size_bytes > free_bytes:
+            raise StorageFullError(
+                f"a peer sends the snapshot of entry {info.index} with {info.size_bytes} bytes, but only "
+                f"{free_bytes} are free on the disk"
+            )
+        self._disk.create(_INCOMING_NAME)
+        self._disk.append(_INCOMING_NAME, encode_header(self._cluster, info))
+
+    def append_incoming(self, data: bytes) -> None:
+        self._disk.append(_INCOMING_NAME, data)
+
+    def drop_incoming(self) -> None:
+        if _INCOMING_NAME in self._disk.names():
+            self._disk.remove(_INCOMING_NAME)
+
+    def load_incoming(self, info: SnapshotInfo) -> bytes:
+        """The body of the incoming file, which is whole.
+
+        O(bytes), and from any thread, as long as nothing else is done with the incoming file. SnapshotError: the body
+        does not have the digest announced; it is dropped.
+        """
+        body = self._disk.read(_INCOMING_NAME, self._body_offset(info))
+        if body_digest(body) != info.digest:
+            self.drop_incoming()
+            raise SnapshotError(
+                f"the snapshot of entry {info.index} from a peer does not match the digest that was announced"
+            )
+        return body
+
+    def place_incoming(self, info: SnapshotInfo) -> None:
+        """Makes the incoming file durable under its name; to be accepted then. From any thread, as `load_incoming`."""
+        self._disk.sync(_INCOMING_NAME)
+        self._disk.rename(_INCOMING_NAME, snapshot_name(info.index, info.term))
+        self._disk.sync_directory()
+
+
+def _written_name(index: int, term: int) -> str:
+    """Of a whole snapshot that waits to be accepted."""
+    return f"{snapshot_name(index, term)}.written.tmp"
+
+
+def _temporary_name(index: int, term: int, process_id: int) -> str:
+    """The process id keeps a child that outlived its killed parent apart from the next node's child."""
+    return f"{snapshot_name(index, term)}.{process_id}.tmp"

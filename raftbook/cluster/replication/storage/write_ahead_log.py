@@ -1,0 +1,383 @@
+"""The node's part of the ordered log, its term and its vote, on disk.
+
+The log is a chain of records (log_records.py has their bytes) in segments `log-<number>`:
+
+| what stands in a segment | when |
+|---|---|
+| SEGMENT: version, cluster, node, number, `starts_anew`, LogState so far | first; synced under another name |
+| ENTRY, TRUNCATE, VOTE, VOTER, RESET | batch after batch, one `fdatasync` each |
+| MARK, empty | after a synced batch, unless the next one follows at once; itself synced with the next batch |
+| MARK with commit index and binding | after SEGMENT, and in a batch if they have changed |
+| COMPACT | before segments that a snapshot covers are removed |
+| zeros | at the end of the last segment, while batches are small; see `write_zeros` |
+
+The header of a segment holds the whole state before it, so the segments before it can go at any time. With
+`starts_anew` it also stands for their entries: they are repeated in it, and what came before is void.
+
+**Recovery** reads the segments in order. The state in each header must be the one that the records before it
+add up to, and the chain of checksums must run through. Then:
+
+- a broken record in the last segment is where a crash tore the tail, or zeros begin; the log is cut there ...
+- ... unless a whole record after it says that the place was durable: DamagedLogError;
+- anything broken in an earlier segment, or in a header, is damage, since both were synced before they were relied on;
+- missing segments are no damage if a COMPACT or RESET that follows covers all they held.
+
+Two things look like a torn tail though they are damage, since nothing whole is left that says otherwise: the last
+segment's end is cut off by someone, or the very last batch is damaged and no MARK follows it. The MARK can be lost with
+the power, and `write_unmarked` leaves it out until `mark` is called.
+
+**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
+`reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,
+`write_zeros`, `compact`, `finish`) blocks; one call at a time, on any thread. A StorageError on the worker side ends
+the process: after a failed sync nothing is known about the file.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_vote
+from raftbook.cluster.replication.storage.log_segments import (
+    TEMPORARY_NAME,
+    ClosedSegment,
+    Damage,
+    Identity,
+    InspectedLog,
+    LogImage,
+    RecoveredLog,
+    SegmentReport,
+    inspect,
+    is_segment_name,
+    rewrite_segment,
+    segment_name,
+    start_segment,
+    write_records,
+)
+from raftbook.errors import StorageFullError
+
+__all__ = [
+    "SEGMENT_SIZE_BYTES",
+    "Batch",
+    "Damage",
+    "Identity",
+    "InspectedLog",
+    "RecoveredLog",
+    "SegmentReport",
+    "WriteAheadLog",
+    "inspect",
+]
+
+SEGMENT_SIZE_BYTES: Final = 64 * 1024 * 1024
+
+_REWRITE_FACTOR: Final = 2
+_REWRITE_SLACK_SEGMENTS: Final = 4
+
+
+class Batch(NamedTuple):
+    """Records under way to the disk; `position` is the log's position once they are there."""
+
+    records: list[Record]
+    position: int
+    size_bytes: int
+
+
+class WriteAheadLog:
+    """See the module's docstring. Make one with `open`."""
+
+    def __init__(self, disk: Disk, identity: Identity, image: LogImage, segment_size_bytes: int) -> None:
+        self.position = 0
+        self.durable_position = 0
+        self.durable_index = image.state.last_index
+        self.commit_index = image.state.commit_index
+        """The owner raises it. It goes to the disk with the next batch, but causes none: see `record_commit`."""
+        self.waiting_bytes = 0
+        """How large the next batch is so far."""
+        self.lacks_mark = False
+        """No record says yet that the last batch is durable. The worker side sets it."""
+        self._disk = disk
+        self._identity = identity
+        self._segment_size_bytes = segment_size_bytes
+        # The loop's side: the log as it will be when everything that waits is written.
+        self._state = image.state.copy()
+        self._waiting: list[Record] = []
+        self._under_way: Batch | None = None
+        self._under_way_index = 0
+        self._reset_position = 0
+        # The worker's side.
+        self._image = image
+        self._rewritten_bytes = 0
+        self._working = False
+
+    @classmethod
+    def open(
+        cls, disk: Disk, identity: Identity, *, segment_size_bytes: int = SEGMENT_SIZE_BYTES
+    ) -> tuple[WriteAheadLog, RecoveredLog]:
+        """The log in this folder, or a new one where there is none. The caller holds the folder's lock.
+
+        Cuts a torn tail, and makes durable what is left, since a process that was killed may have left bytes that are
+        readable and no more. O(bytes of the log); memory for one segment beside the entries.
+
+        DamagedLogError: bytes that were once durable are wrong. DataFolderError: another node's or cluster's log,
+        or another version's. StorageError: the disk refuses.
+        """
+        if TEMPORARY_NAME in disk.names():
+            disk.remove(TEMPORARY_NAME)
+        found = inspect(disk, identity)
+        if found is None:
+            image = LogImage(LogState(), [], number=0, size_bytes=0, synced_bytes=0, crc=0)
+            start_segment(disk, identity, image, starts_anew=False, entries=())
+            entries: list[tuple[int, int, bytes]] = []
+        else:
+            image, entries = found.whole(), found.entries
+            kept = {segment_name(segment.number) for segment in image.closed} | {segment_name(image.number)}
+            stale = [name for name in disk.names() if is_segment_name(name) and name not in kept]
+            if stale:
+                # If a process ended while it replaced them, the new segment's name may not be on disk yet.
+                disk.sync_directory()
+            for name in stale:
+                disk.remove(name)
+            name = segment_name(image.number)
+            if not image.is_vouched_for:
+                # A process died between a write and the end of its sync. Had the sync failed, the system may keep in
+                # its memory, and show here, what never gets to the disk: a sync of the same file would not say so.
+                rewrite_segment(disk, image)
+            elif disk.size(name) != image.size_bytes:
+                disk.truncate(name, image.size_bytes)
+            disk.sync(name)
+            disk.sync_directory()
+            image.synced_bytes = image.size_bytes
+            mark = (image.size_bytes, image.crc)
+            try:
+                write_records(disk, image, [Record(RecordKind.MARK)])
+            except StorageFullError:
+                # So full that not even the reserve helps. What the log holds can be read all the same, and the next
+                # record will say what a mark would have said.
+                image.size_bytes, image.crc = mark
+        return cls(disk, identity, image, segment_size_bytes), RecoveredLog.of(image.state, entries)
+
+    # The loop's side.
+
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry, waiting ones included."""
+        return self._state.last_index
+
+    @property
+    def size_bytes(self) -> int:
+        """Length of the records of all segments; falls with compaction."""
+        return self._image.total_bytes()
+
+    def append(self, index: int, term: int, command: bytes) -> None:
+        """The next entry: `index` is the last one's plus 1, `term` no lower than the last one's. O(1)."""
+        self._add(Record(RecordKind.ENTRY, index, term, command))
+
+    def truncate_from(self, index: int) -> None:
+        """Entries from `index` on are gone, `durable_index` falls at once."""
+        self._add(Record(RecordKind.TRUNCATE, index))
+        self.durable_index = min(self.durable_index, index - 1)
+        self._under_way_index = min(self._under_way_index, index - 1)
+        self.commit_index = min(self.commit_index, index - 1)
+
+    def record_vote(self, term: int, voted_for: str | None) -> None:
+        """The node's term and whom it voted for in it. The term never falls, and within it a vote stays."""
+        self._add(Record(RecordKind.VOTE, 0, term, encode_vote(voted_for)))
+
+    def record_voter(self, voter: bool) -> None:
+        """Whether the node takes part in elections."""
+        self._add(Record(RecordKind.VOTER, 0, 0, b"\x01" if voter else b"\x00"))
+
+    def record_commit(self) -> None:
+        """Write `commit_index` if it has risen, also if nothing else waits."""
+        if self.commit_index > self._state.commit_index:
+            self._add(Record(RecordKind.MARK, self.commit_index))
+
+    def bind(self, binding: bytes) -> None:
+        """The node belongs to this cluster (binding.py)."""
+        self._add(Record(RecordKind.MARK, 0, 0, binding))
+
+    def reset(self, base_index: int, base_term: int) -> None:
+        """The log starts anew after a snapshot from a peer, which is durable already.
+
+        Until the record is, a crash brings the old log back: a log that ends before the newest snapshot, or
+        contradicts it, is to be reset again.
+        """
+        self._add(Record(RecordKind.RESET, base_index, base_term))
+        self.commit_index = self._state.commit_index
+        self.durable_index = self._under_way_index = base_index
+        self._reset_position = self.position
+
+    @property
+    def is_writing(self) -> bool:
+        """A batch is under way to the disk."""
+        return self._under_way is not None
+
+    @property
+    def next_batch_is_simple(self) -> bool:
+        """One write and one sync will do: it begins no segment and removes none. Ask only while the worker is idle."""
+        return self._image.size_bytes < self._segment_size_bytes and self._reset_position <= self.durable_position
+
+    @property
+    def lacks_zeros(self) -> bool:
+        """The next batch would make the current segment longer. Ask only while the worker is idle."""
+        return self._image.zeros_end <= self._image.size_bytes < self._segment_size_bytes
+
+    def take_batch(self) -> Batch | None:
+        """All that waits, or None. The batch before must have been marked durable."""
+        assert self._under_way is None, "a batch is under way already"
+        if not self._waiting:
+            return None
+        self.record_commit()
+        self._under_way = Batch(self._waiting, self.position, self.waiting_bytes)
+        self._under_way_index = self._state.last_index
+        self._waiting = []
+        self.waiting_bytes = 0
+        return self._under_way
+
+    def mark_durable(self, batch: Batch) -> None:
+        """`write_batch` or `write_unmarked` has returned."""
+        assert batch is self._under_way, "this batch is not under way"
+        self._under_way = None
+        self.durable_position = batch.position
+        # Lowered by each truncation since the batch was taken: what is left of its entries in today's log.
+        self.durable_index = max(self.durable_index, self._under_way_index)
+
+    def _add(self, record: Record) -> None:
+        objection = self._state.objection(record)
+        assert objection is None, objection
+        self._state.apply(record)
+        self._waiting.append(record)
+        self.waiting_bytes += HEADER_BYTES + len(record.body)
+        self.position += 1
+
+    # The worker's side.
+
+    def write_batch(self, batch: Batch) -> None:
+        """Writes the batch, syncs once, and adds a MARK. Starts a new segment first where the current one is full.
+
+        StorageError ends the process. O(bytes), and now and then a rewrite of the log (see `_roll`).
+        """
+        self.write_unmarked(batch)
+        self.mark()
+
+    def write_unmarked(self, batch: Batch) -> None:
+        """As `write_batch`, without the MARK. The next batch says the same. If none comes soon, call `mark`."""
+        self._begin_work()
+        image = self._image
+        if image.size_bytes >= self._segment_size_bytes:
+            self._roll()
+        write_records(self._disk, image, batch.records)
+        self._sync()
+        if any(record.kind is RecordKind.RESET for record in batch.records):
+            self._remove_covered()
+        self._working = False
+
+    def mark(self) -> None:
+        """Writes down that the last batch is durable, unless a record says so already. Does not sync."""
+        if self.lacks_mark:
+            self._begin_work()
+            self._write_mark()
+            self._working = False
+
+    def write_zeros(self, size_bytes: int) -> None:
+        """Puts durable zeros after the records, unless some are left or the disk has no room for them.
+
+        A sync of records that replace zeros is faster, since the file's length and blocks stay the same. The zeros
+        never reach beyond the size at which the next segment begins. So no segment but the last has any.
+        """
+        if not self.lacks_zeros:
+            return
+        self._begin_work()
+        image = self._image
+        end = min(image.size_bytes + size_bytes, self._segment_size_bytes)
+        try:
+            self._disk.append_zeros(segment_name(image.number), end - image.size_bytes)
+        except StorageFullError:
+            self._working = False
+            return
+        image.zeros_end = end
+        self._sync()
+        self._write_mark()
+        self._working = False
+
+    def finish(self) -> None:
+        """Before the process ends: writes the MARK, and gives the room of the zeros back."""
+        self.mark()
+        image = self._image
+        if image.zeros_end > image.size_bytes:
+            self._disk.truncate(segment_name(image.number), image.size_bytes)
+            image.zeros_end = 0
+
+    def compact(self, index: int) -> None:
+        """Forgets the entries up to `index`, or up to `durable_index` if that is less.
+
+        A snapshot covers them. Its bytes are durable, but its name need not be yet.
+        Removes the segments that hold nothing else. The entries of those that stay are not recovered any more.
+        """
+        index = min(index, self.durable_index)
+        state = self._image.state
+        # Until a reset is durable, `durable_index` speaks of a log that is not on disk yet; it compacts all by itself.
+        if index <= state.base_index or self.durable_position < self._reset_position:
+            return
+        self._begin_work()
+        # The snapshot that covers them may have got its name just now.
+        self._disk.sync_directory()
+        write_records(self._disk, self._image, [Record(RecordKind.COMPACT, index, state.term_at(index))])
+        self._sync()
+        self._write_mark()
+        self._remove_covered()
+        self._working = False
+
+    def _begin_work(self) -> None:
+        assert not self._working, "the log is being written already, or writing it has failed"
+        self._working = True
+
+    def _sync(self) -> None:
+        image = self._image
+        self._disk.sync(segment_name(image.number))
+        image.synced_bytes = image.size_bytes
+        self.lacks_mark = True
+
+    def _write_mark(self) -> None:
+        write_records(self._disk, self._image, [Record(RecordKind.MARK)])
+        self.lacks_mark = False
+
+    def _roll(self) -> None:
+        """Starts the next segment.
+
+        Truncated entries stay on disk until their segment is removed. So that they do not pile up while no
+        snapshot comes, the log is written anew once it has more than doubled since the last time: its size stays
+        below twice what it holds plus a few segments, and the cost of rewriting is O(1) per byte written.
+        """
+        disk, image = self._disk, self._image
+        # The mark after the last batch; in a segment that is not the last nothing may be torn.
+        disk.sync(segment_name(image.number))
+        bound = _REWRITE_FACTOR * self._rewritten_bytes + _REWRITE_SLACK_SEGMENTS * self._segment_size_bytes
+        rewrite = image.truncated and image.total_bytes() > bound
+        entries: list[tuple[int, int, bytes]] = []
+        if rewrite:
+            found = inspect(disk, self._identity)
+            assert found is not None
+            assert found.whole().state == image.state, "the log on disk is not the one that was written"
+            entries = found.entries
+        image.closed.append(ClosedSegment(image.number, image.size_bytes, image.state.last_index))
+        start_segment(disk, self._identity, image, starts_anew=rewrite, entries=entries)
+        if rewrite:
+            self._remove(list(image.closed))
+            self._rewritten_bytes = image.total_bytes()
+            image.truncated = False
+
+    def _remove_covered(self) -> None:
+        closed, base_index = self._image.closed, self._image.state.base_index
+        keep_from = 0
+        while keep_from < len(closed) and closed[keep_from].highest_index <= base_index:
+            keep_from += 1
+        self._remove(closed[:keep_from])
+        self._rewritten_bytes = min(self._rewritten_bytes, self._image.total_bytes())
+
+    def _remove(self, segments: list[ClosedSegment]) -> None:
+        for segment in segments:
+            self._disk.remove(segment_name(segment.number))
+        if segments:
+            self._disk.sync_directory()
+        self._image.closed = self._image.closed[len(segments) :]

@@ -1,0 +1,225 @@
+"""PySyncObj without the parts that raftbook replaces. This is the only file that imports it.
+
+What is PySyncObj's: roles, terms, votes, elections, the follower's append and truncation, the commit rule (a
+majority's match, and only entries of the current term). What is not, because version 0.3.17 gets it wrong
+(each with the reason in PYSYNCOBJ.md): its transport, journal, sending of entries, handling of acknowledgements,
+snapshots, compaction, command forwarding, callbacks, pickling and threads. Those parts are cut off here, by
+overriding the private methods that lead to them; raft_core.py offers what is left under plain names.
+
+The private names hold for one version only: `check_version` refuses any other.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from importlib.metadata import version
+from typing import Any, Final, Protocol, Self
+
+import pysyncobj.syncobj
+from pysyncobj import SyncObj, SyncObjConf
+from pysyncobj.journal import Journal as PySyncObjJournal
+from pysyncobj.node import Node
+from pysyncobj.transport import Transport
+
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.errors import ConfigError
+
+SUPPORTED_VERSION: Final = "0.3.17"
+
+NEVER_S: Final = 1e12
+
+
+class CoreCallbacks(Protocol):
+    """What the core needs done by others."""
+
+    def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None: ...
+    def send_vote_reply(self, peer: str, term: int) -> None: ...
+    def replicate(self) -> None: ...
+    def apply_committed(self) -> None: ...
+
+
+def check_version() -> None:
+    """Raises ConfigError on a PySyncObj whose private names nobody has looked at."""
+    installed = version("pysyncobj")
+    if installed != SUPPORTED_VERSION:
+        raise ConfigError(
+            f"PySyncObj {installed} is installed, but raftbook needs version {SUPPORTED_VERSION}; run: pip "
+            f"install pysyncobj=={SUPPORTED_VERSION}"
+        )
+
+
+def use_clock(clock: Callable[[], float]) -> Callable[[], float]:
+    """Give PySyncObj another monotonic clock (seconds), for the whole process; returns the one before."""
+    before: Callable[[], float] = pysyncobj.syncobj.monotonicTime
+    pysyncobj.syncobj.monotonicTime = clock
+    return before
+
+
+class PeerNode(int, Node):  # type: ignore[misc]
+    """A member that is its number: the core keeps peers in sets, whose order must not depend on the hash seed.
+
+    The core hashes and compares peers many times for each entry, and `int` does that without a call of Python.
+    """
+
+    node_id: str
+
+    def __new__(cls, _node_id: str, number: int) -> Self:
+        return int.__new__(cls, number)
+
+    def __init__(self, node_id: str, _number: int) -> None:
+        Node.__init__(self, node_id, node_id=node_id)
+
+
+class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]
+    """PySyncObj's names for the journal's methods."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+
+    def add(self, command: bytes, idx: int, term: int) -> None:
+        self._journal.add(command, idx, term)
+
+    def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
+        self._journal.delete_from_offset(entryFrom)
+
+    def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
+        raise AssertionError(f"compaction is the journal's own affair, not the core's (to {entryTo})")
+
+    def clear(self) -> None:
+        raise AssertionError("the core does not install snapshots")
+
+    def __getitem__(self, item: int | slice) -> object:
+        return self._journal[item]
+
+    def __len__(self) -> int:
+        return len(self._journal)
+
+    def _destroy(self) -> None:
+        pass
+
+    def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
+        """Raft's commit index need not survive: a leader tells it anew, and a stored one can exceed the log."""
+
+    def getRaftCommitIndex(self) -> int:  # noqa: N802 (PySyncObj's name)
+        return self._journal.base_index
+
+    def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803 (PySyncObj's name)
+        self._journal.record_vote(term, votedForNodeId)
+
+    def getCurrentTerm(self) -> int:  # noqa: N802 (PySyncObj's name)
+        return self._journal.term
+
+    def getVotedForNodeId(self) -> str | None:  # noqa: N802 (PySyncObj's name)
+        return self._journal.voted_for
+
+
+def _create_journal(journal_file: object = None) -> PySyncObjJournal:
+    """Stand in for `pysyncobj.journal.createJournal`: the configured "file" is the journal itself."""
+    assert isinstance(journal_file, _JournalAdapter)
+    return journal_file
+
+
+class _NullPoller:
+    """The core's sockets and pipes are not used, so there is nothing to poll."""
+
+    def poll(self, timeout: float) -> None:
+        assert timeout == 0.0
+
+
+def _create_poller(poller_type: str) -> _NullPoller:
+    assert poller_type == "auto"
+    return _NullPoller()
+
+
+# PySyncObj reads CLOCK_MONOTONIC_RAW, which NTP does not correct: it runs away from the clock that the rest of the node
+# reads, by seconds a day, and the core would compare times of the one with times of the other.
+pysyncobj.syncobj.monotonicTime = time.monotonic
+pysyncobj.syncobj.createJournal = _create_journal
+pysyncobj.syncobj.createPoller = _create_poller
+pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED = False
+
+
+class _VoteTransport(Transport):  # type: ignore[misc]
+    """Carries votes out of the core. All else that the core would send is raftbook's own affair."""
+
+    def __init__(self, syncobj: _Core, self_node: Node, other_nodes: object) -> None:
+        super().__init__(syncobj, self_node, other_nodes)
+        self._callbacks = syncobj.callbacks
+
+    ready = True
+
+    def tryGetReady(self) -> None:  # noqa: N802 (PySyncObj's name)
+        pass
+
+    def destroy(self) -> None:
+        pass
+
+    def send(self, node: Node, message: Mapping[str, Any]) -> bool:
+        kind, term = message["type"], message["term"]
+        if kind == "request_vote":
+            self._callbacks.send_vote_request(node.id, term, message["last_log_index"], message["last_log_term"])
+        elif kind == "response_vote":
+            self._callbacks.send_vote_reply(node.id, term)
+        else:
+            raise AssertionError(f"the core tried to send {kind}, which is cut off")
+        return True
+
+
+class _Core(SyncObj):  # type: ignore[misc]
+    """PySyncObj with the parts cut off that raftbook replaces. Name mangling is why these names look as they do."""
+
+    def __init__(self, node: PeerNode, others: Sequence[PeerNode], conf: SyncObjConf, callbacks: CoreCallbacks) -> None:
+        self.callbacks = callbacks
+        super().__init__(node, others, conf, nodeClass=PeerNode, transportClass=_VoteTransport)
+
+    def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802 (PySyncObj's name)
+        """The core never campaigns of its own accord: see `RaftCore.campaign`."""
+        return NEVER_S
+
+    def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802 (PySyncObj's name)
+        self.callbacks.apply_committed()
+        return False  # The core need not send anything for it.
+
+    def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802 (PySyncObj's name)
+        self.callbacks.replicate()
+
+    def _SyncObj__sendNextNodeIdx(self, *args: object, **kwargs: object) -> None:  # noqa: N802 (PySyncObj's name)
+        """Acknowledgements are the guard's: the core's claim more than was verified, and before it is on disk."""
+
+    def _checkCommandsToApply(self) -> None:  # noqa: N802 (PySyncObj's name)
+        """Commands do not queue: see `RaftCore.propose`."""
+
+    def _SyncObj__tryLogCompaction(self) -> None:  # noqa: N802 (PySyncObj's name)
+        """Snapshots are raftbook's own."""
+
+    def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: ARG002, N802, N803 (PySyncObj's)
+        raise AssertionError("the core does not install snapshots")
+
+    def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: ARG002, N802 (PySyncObj's)
+        raise AssertionError("commands are applied by apply_committed alone; PySyncObj's way would unpickle them")
+
+
+def make_core(
+    node: PeerNode, others: Sequence[PeerNode], journal: Journal, callbacks: CoreCallbacks, settings: RaftSettings
+) -> Any:
+    """A SyncObj that does nothing until it is ticked. Raises as `check_version`."""
+    check_version()
+    conf = SyncObjConf(
+        autoTick=False,
+        appendEntriesUseBatch=False,
+        appendEntriesPeriod=settings.heartbeat_s,
+        raftMinTimeout=settings.election_timeout_min_s,
+        raftMaxTimeout=settings.election_timeout_max_s,
+        leaderFallbackTimeout=settings.fallback_timeout_s,
+        connectionTimeout=max(3.5, settings.election_timeout_max_s),
+        journalFile=_JournalAdapter(journal),
+        dynamicMembershipChange=False,
+        commandsWaitLeader=False,
+        logCompactionMinEntries=2**62,
+        logCompactionMinTime=NEVER_S,
+    )
+    core = _Core(node, others, conf, callbacks)
+    core._SyncObj__needLoadDumpFile = False
+    return core

@@ -1,0 +1,1 @@
+"""The formats in which commands, events and prices come and go, besides the bytes of the log."""

@@ -1,0 +1,78 @@
+"""The messages of a node: `[[kind, …], …]` in MessagePack, since events are MessagePack already."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from librt.strings import BytesWriter
+from mypy_extensions import i64
+
+from raftbook.formats.binary import ACCEPTED, REJECTED
+from raftbook.vocabulary.event_bytes import NIL, SHORT_ARRAY, array_head, encode_plain, write_array_head, write_integer
+from raftbook.vocabulary.execution import Execution
+
+_FULL_BYTES: Final = 64 << 10
+"""A message ends with the answer that makes it this large."""
+_REPORT: Final = SHORT_ARRAY + 9
+
+
+@final
+class AnswerWriter:
+    """Collects answers until `take`."""
+
+    __slots__ = ("_count", "_messages", "_origin", "_origin_bytes", "_out")
+
+    def __init__(self) -> None:
+        self._out = BytesWriter()
+        self._count: i64 = 0
+        self._messages: list[bytes] = []
+        self._origin = ""
+        self._origin_bytes = b""
+
+    def report(self, request_id: i64, execution: Execution, warning: str | None) -> None:
+        """O(size of the events) for a copy, if they are bytes."""
+        execution = execution.as_bytes()
+        order, events = execution.order_bytes(), execution.event_bytes()
+        if execution.origin != self._origin:
+            self._origin, self._origin_bytes = execution.origin, encode_plain(execution.origin)
+        out = self._out
+        out.append(_REPORT)
+        write_integer(out, ACCEPTED if execution.accepted else REJECTED)
+        write_integer(out, request_id)
+        out.write(self._origin_bytes)
+        write_integer(out, execution.sequence)
+        write_integer(out, execution.log_index)
+        write_integer(out, execution.timestamp)
+        if order:
+            out.write(order)
+        else:
+            out.append(NIL)
+        write_array_head(out, execution.event_count)
+        out.write(events)
+        if warning is None:
+            out.append(NIL)
+        else:
+            out.write(encode_plain(warning))
+        self._added()
+
+    def other(self, *fields: object) -> None:
+        """An answer of any other kind, from its plain values."""
+        self._out.write(encode_plain(fields))
+        self._added()
+
+    def take(self) -> list[bytes]:
+        """The messages with all answers since the last call."""
+        self._end_message()
+        messages, self._messages = self._messages, []
+        return messages
+
+    def _added(self) -> None:
+        self._count += 1
+        if len(self._out) >= _FULL_BYTES:
+            self._end_message()
+
+    def _end_message(self) -> None:
+        if self._count > 0:
+            self._messages.append(array_head(self._count) + self._out.getvalue())
+            self._out = BytesWriter()  # A writer never shrinks, and each connection has one.
+            self._count = 0

@@ -1,0 +1,93 @@
+"""The messages of a client: `[[id, wait_ms, h'command'], …]` in CBOR."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, final
+
+from mypy_extensions import i64, mypyc_attr
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.binary import MAX_COMMANDS, MAX_WAIT_MS
+from raftbook.vocabulary.cbor import ARRAY, BYTES, NULL, UNSIGNED, CborReader, encode_item, head
+from raftbook.vocabulary.codes import NONE
+
+_MAX_BYTES: Final = (64 << 10) - 3
+"""Of the requests in one message. Nodes take messages of 64 KiB."""
+
+
+@final
+@mypyc_attr(acyclic=True)
+class RawRequest:
+    """A request whose command is not checked yet. If the client has sent no `wait_ms`, it has the value NONE."""
+
+    __slots__ = ("command", "request_id", "wait_ms")
+
+    def __init__(self, request_id: i64, wait_ms: i64, command: bytes) -> None:
+        self.request_id = request_id
+        self.wait_ms = wait_ms
+        self.command = command
+
+
+def encode_request(request_id: int, wait_ms: int | None, command: bytes) -> bytes:
+    return encode_item((request_id, wait_ms, command))
+
+
+def messages_of(requests: Sequence[bytes]) -> list[bytes]:
+    """The encoded requests in as few messages as their limits allow."""
+    messages: list[bytes] = []
+    first = size_bytes = 0
+    for place, request in enumerate(requests):
+        if place - first == MAX_COMMANDS or size_bytes + len(request) > _MAX_BYTES:
+            messages.append(_message(requests[first:place]))
+            first, size_bytes = place, 0
+        size_bytes += len(request)
+    if requests:
+        messages.append(_message(requests[first:]))
+    return messages
+
+
+def _message(requests: Sequence[bytes]) -> bytes:
+    return head(ARRAY, len(requests)) + b"".join(requests)
+
+
+def read_requests(message: bytes) -> list[RawRequest]:
+    """Raises InvalidCommandError if the message does not have this form. O(size)."""
+    reader = CborReader(message, 0)
+    requests: list[RawRequest] = []
+    try:
+        count = reader.head(ARRAY)
+    except (IndexError, ValueError):
+        raise _not_a_message("it is not a CBOR array") from None
+    if not 1 <= count <= MAX_COMMANDS:
+        raise _not_a_message(f"it has {count} elements")
+    try:
+        while len(requests) < count:
+            requests.append(_read_request(reader))
+    except (IndexError, ValueError) as error:
+        fault = "it is cut short" if isinstance(error, IndexError) else str(error)
+        raise _not_a_message(f"element {len(requests) + 1} is not valid ({fault})") from None
+    if reader.at != len(message):
+        raise _not_a_message("bytes follow after its end")
+    return requests
+
+
+def _read_request(reader: CborReader) -> RawRequest:
+    if reader.head(ARRAY) != 3:
+        raise ValueError("it does not have three items")
+    request_id = reader.head(UNSIGNED)
+    wait_ms: i64 = NONE
+    if reader.raw[reader.at] == NULL:
+        reader.at += 1
+    else:
+        wait_ms = reader.head(UNSIGNED)
+    if wait_ms > MAX_WAIT_MS:
+        raise ValueError(f"wait_ms is above {MAX_WAIT_MS}")
+    return RawRequest(request_id, wait_ms, reader.take(reader.head(BYTES)))
+
+
+def _not_a_message(fault: str) -> InvalidCommandError:
+    return InvalidCommandError(
+        f"no command of this binary message was taken, because {fault}; send a CBOR array of 1 to {MAX_COMMANDS} "
+        "elements [id, wait_ms or null, bytes of the command], with numbers and lengths in their shortest form"
+    )

@@ -1,0 +1,75 @@
+"""The JSON of commands, events, orders, reports and books, as everyone outside sees it, and back.
+
+    commands     JSON -> commands, with errors that name the field, the problem and what is expected
+    typed/       numbers, times and names of fields as people type them
+    forms        the JSON object of each command, as msgspec decodes it
+    form_reader  such an object -> its command
+    fields       checks the values of its fields
+    admission    conditions that a node checks before a command enters the log
+    numbers      exact decimal numbers
+    asset_units  what the decimals of an asset mean for totals and fees
+    report_text  events, orders and reports: their bytes -> JSON
+    pieces       numbers and texts as JSON, and JSON that is remembered
+    shapes       how each of their fields looks in JSON
+    views        events, orders, reports, trades, instruments, books and commands -> JSON objects
+    market       snapshots and updates of feeds, and candles -> JSON objects
+    answers      the types of all these objects, for their JSON Schema
+
+Numbers are exact in both directions: prices and quantities leave as decimal strings with the instrument's number of
+decimals; they come in as strings or JSON numbers. Times are integers, nanoseconds since the epoch.
+"""
+
+from __future__ import annotations
+
+from raftbook.formats.json.admission import KeptConditions, admitted
+from raftbook.formats.json.commands import (
+    MAX_COMMAND_JSON_BYTES,
+    command_from_fields,
+    command_from_json,
+    fields_from_json,
+    parse_instrument_spec,
+    value_of_field,
+)
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.formats.json.forms import OPERATIONS, Admit, Conditions
+from raftbook.formats.json.numbers import decimal_text
+from raftbook.formats.json.report_text import report_text
+from raftbook.formats.json.views import (
+    Json,
+    book_to_json,
+    command_to_json,
+    dumps,
+    event_to_json,
+    instrument_to_json,
+    order_to_json,
+    record_to_json,
+    report_to_json,
+    trade_to_json,
+)
+
+__all__ = [
+    "DEFAULT_ACCOUNT",
+    "MAX_COMMAND_JSON_BYTES",
+    "OPERATIONS",
+    "Admit",
+    "Conditions",
+    "Json",
+    "KeptConditions",
+    "admitted",
+    "book_to_json",
+    "command_from_fields",
+    "command_from_json",
+    "command_to_json",
+    "decimal_text",
+    "dumps",
+    "event_to_json",
+    "fields_from_json",
+    "instrument_to_json",
+    "order_to_json",
+    "parse_instrument_spec",
+    "record_to_json",
+    "report_text",
+    "report_to_json",
+    "trade_to_json",
+    "value_of_field",
+]

@@ -1,0 +1,326 @@
+"""Reads commands from JSON: one object, the fields of one, or an instrument in one line of text.
+
+This checks names, types and ranges of fields (fields.py). The engine checks everything else.
+
+This module uses no randomness, clock or state. The caller passes functions that do: `generate_client_order_id` makes
+an id for a new order that has none, and `admit` checks the conditions of a command (`Conditions`). Without the
+function, such a command is refused. So is a number with two readings, such as `1,500`, unless `decimals` decide it,
+and a price of zero or less, unless `decimals` know that it may be for a contract.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from decimal import Decimal
+from difflib import get_close_matches
+from functools import reduce
+from math import isfinite
+from operator import or_
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json.fields import expected_of, invalid
+from raftbook.formats.json.form_reader import command_from_values, of_list_order
+from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form
+from raftbook.formats.json.numbers import shown
+from raftbook.formats.json.typed.spellings import respelled
+from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
+
+MAX_COMMAND_JSON_BYTES: Final = 16_384
+"""Longer input is refused before it is parsed. Every valid command is much shorter."""
+
+Source: TypeAlias = Any
+"""JSON as bytes, as a string or as `msgspec.Raw`. Compiled code would refuse Raw if this were their union."""
+
+_PLAIN_TYPES: Final = (str, int, float, Decimal, msgspec.Raw, type(None))
+_UNREADABLE: Final = ("unreadable",)
+_COUNTS: Final = ("price_decimals", "quantity_decimals", "max_open_orders")
+"""The fields of an instrument that JSON has as integers."""
+
+
+_FIELD_NAMES: Final[Mapping[str, tuple[str, ...]]] = {
+    op: tuple(dict.fromkeys((*COMMANDS[op]._fields, *form.__struct_fields__))) for op, form in FORMS.items()
+}
+_ALL_FIELD_NAMES: Final = ("op", *dict.fromkeys([name for names in _FIELD_NAMES.values() for name in names]))
+_EXPECTED_OPERATION: Final = f"one of {', '.join(OPERATIONS)}"
+
+_values_of: Final = msgspec.structs.astuple
+_encoder: Final = msgspec.json.Encoder()
+_any_form_decoder: Final[msgspec.json.Decoder[Form]] = msgspec.json.Decoder(reduce(or_, FORMS.values()))
+_form_decoders: Final[Mapping[str, msgspec.json.Decoder[Form]]] = {
+    op: msgspec.json.Decoder(form) for op, form in FORMS.items()
+}
+_fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
+
+
+def command_from_json(
+    data: Source,
+    op: str | None = None,
+    *,
+    generate_client_order_id: Callable[[], str] | None = None,
+    admit: Admit | None = None,
+    decimals: Decimals | None = None,
+) -> Command:
+    """The command of one JSON object. O(size).
+
+    `op` is the kind of command if the caller knows it, for example from the path of an HTTP request. If the object has
+    an `op` too, it must be the same. Raises InvalidCommandError, which names the field and what is expected.
+    """
+    data = _checked(data)
+    try:
+        return _read_command(data, op, generate_client_order_id, admit, False)
+    except InvalidCommandError:
+        spelled = _in_own_words(data, op, decimals)
+        any_price = decimals is not None and _allows_any_price(spelled or data, decimals)
+        if spelled is None and not any_price:
+            raise
+        return _read_command(spelled or data, op, generate_client_order_id, admit, any_price)
+
+
+def _allows_any_price(data: Source, decimals: Decimals) -> bool:
+    try:
+        fields = _fields_decoder.decode(data)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return False
+    return decimals.may_be_for_contract({name: value_of_field(raw) for name, raw in fields.items()})
+
+
+def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> bytes | None:
+    """The same object with raftbook's names and values; None if that changes nothing."""
+    try:
+        fields = _fields_decoder.decode(data)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
+    own = respelled(fields, may_add_op=op is None)
+    own.update(decided_fields(own, decimals or Decimals()))
+    return None if own == fields else _encoder.encode(own)
+
+
+def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> Source:
+    try:
+        given = _orders_decoder.decode(orders)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return orders
+    own = [respelled(order, may_add_op=False) for order in given]
+    for place, order in enumerate(own):
+        try:
+            order.update(_decided_numbers({"symbol": symbol, **order}, decimals))
+        except InvalidCommandError as error:
+            raise of_list_order(place, error) from error
+    return orders if own == given else msgspec.Raw(_encoder.encode(own))
+
+
+def decided_fields(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
+    """`Decimals.decided`, for fields that are `Raw` JSON. It covers the orders of a list too."""
+    decided = _decided_numbers(fields, decimals)
+    if "orders" in fields:
+        decided["orders"] = _orders_in_own_words(fields["orders"], fields.get("symbol"), decimals)
+    return decided
+
+
+def _decided_numbers(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
+    decided = decimals.decided({name: value_of_field(raw) for name, raw in fields.items()})
+    return {name: msgspec.Raw(_encoder.encode(text)) for name, text in decided.items()}
+
+
+def _read_command(
+    data: Source,
+    op: str | None,
+    generate_client_order_id: Callable[[], str] | None,
+    admit: Admit | None,
+    any_price: bool,
+) -> Command:
+    decoder = _any_form_decoder if op is None else _decoder_for(op)
+    try:
+        form = decoder.decode(data)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        if op is not None:
+            explained = _explained(error, op, _FIELD_NAMES[op])
+            if explained.field == "op":
+                explained = InvalidCommandError(f"op: must be {op} here; correct it or leave it out", "op")
+            raise explained from error
+        named = _named_operation(data)
+        known = _ALL_FIELD_NAMES if named is None else ("op", *_FIELD_NAMES[named])
+        raise _explained(error, named, known) from error
+    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price)
+
+
+def _named_operation(data: Source) -> str | None:
+    """The `op` of `data`; None if it is missing or unknown."""
+    try:
+        op = value_of_field(_fields_decoder.decode(data).get("op"))
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
+    return op if isinstance(op, str) and op in FORMS else None
+
+
+def command_from_fields(
+    op: str,
+    fields: Mapping[str, object],
+    *,
+    generate_client_order_id: Callable[[], str] | None = None,
+    admit: Admit | None = None,
+    decimals: Decimals | None = None,
+) -> Command:
+    """Like `command_from_json`, for a mapping of fields with Python values or `Raw` JSON.
+
+    Prices and quantities as strings, integers, Decimal or Raw are exact; a float means the shortest decimal number
+    that reads back as the same float. Raises InvalidCommandError.
+    """
+    return command_from_json(
+        json_from_fields(fields), op, generate_client_order_id=generate_client_order_id, admit=admit, decimals=decimals
+    )
+
+
+def json_from_fields(fields: Mapping[Any, object]) -> bytes:
+    """Such a mapping as a JSON object. Raises InvalidCommandError for values that no command has."""
+    for name, value in fields.items():
+        if not (_is_plain(value) or (name in ("orders", "phases", "offsets") and _are_objects(value))):
+            raise InvalidCommandError(
+                f"{shown(name)}: not a valid value; use text, a number, true, false, null or an array of text", name
+            )
+    try:
+        return _encoder.encode(fields)
+    except (ValueError, OverflowError) as error:
+        raise InvalidCommandError(
+            f"a field has a value that JSON does not support: {error}; send text or a number"
+        ) from error
+
+
+def _are_objects(value: object) -> bool:
+    return isinstance(value, list | tuple) and all(
+        isinstance(item, dict) and all(_is_plain(field) for field in item.values()) for item in value
+    )
+
+
+def _is_plain(value: object) -> bool:
+    if isinstance(value, list | tuple):
+        return all(isinstance(item, str) for item in value)
+    return isinstance(value, _PLAIN_TYPES) and not (isinstance(value, float) and not isfinite(value))
+
+
+def fields_from_json(data: Source, *, may_add_op: bool = True) -> dict[str, Source]:
+    """The fields of one JSON object, each still in its own JSON, so that numbers stay exact.
+
+    Callers that have additional fields take them out, and pass the rest to `command_from_fields`. Those that
+    know the kind of command turn off `may_add_op`: a side does not make it a new order. Raises InvalidCommandError.
+    """
+    try:
+        return respelled(_fields_decoder.decode(_checked(data)), may_add_op=may_add_op)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise _explained(error, None, _ALL_FIELD_NAMES) from error
+
+
+def value_of_field(field: object) -> object:
+    """The Python value of such a field. Values that are not `Raw` JSON, such as those from CBOR, stay unchanged.
+
+    For what cannot be read, such as the number 1e999 or invalid UTF-8, it returns a value that no field accepts.
+    """
+    if not isinstance(field, msgspec.Raw):
+        return field
+    try:
+        return msgspec.json.decode(field)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return _UNREADABLE
+
+
+def parse_instrument_spec(text: str) -> AddInstrument:
+    """An instrument as the command line names it: `SYMBOL,price_decimals=2,quantity_decimals=0,tick_size=0.01,…`.
+
+    It takes the fields of `add_instrument`. Raises InvalidCommandError.
+    """
+    symbol, *assignments = text.split(",")
+    fields: dict[str, object] = {"symbol": symbol.strip()}
+    for assignment in assignments:
+        name, equals, value = [part.strip() for part in assignment.partition("=")]
+        if not equals or not name or not value:
+            raise InvalidCommandError(
+                f"instrument {text!r}: {assignment!r} must be name=value; "
+                "expected SYMBOL,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1; a title with a comma "
+                "needs --title"
+            )
+        if name in fields:
+            raise InvalidCommandError(f"instrument {text!r}: {name} is given more than once; give it once", name)
+        is_count = name in _COUNTS and value.isascii() and value.isdigit()
+        fields[name] = int(value.lstrip("0")[:20] or "0") if is_count else value
+    command = command_from_fields("add_instrument", fields)
+    assert isinstance(command, AddInstrument)
+    return command
+
+
+def _checked(data: Source) -> Source:
+    """`data` in UTF-8, if it is not too long."""
+    try:
+        encoded = data.encode() if isinstance(data, str) else data
+    except UnicodeEncodeError as error:
+        raise InvalidCommandError("the command is not valid Unicode; send JSON in UTF-8") from error
+    if len(encoded) > MAX_COMMAND_JSON_BYTES:
+        raise InvalidCommandError(
+            f"the command has {len(encoded)} bytes; send one JSON object of at most {MAX_COMMAND_JSON_BYTES} bytes"
+        )
+    return encoded
+
+
+def _decoder_for(op: str) -> msgspec.json.Decoder[Form]:
+    decoder = _form_decoders.get(op)
+    if decoder is None:
+        nearest = get_close_matches(op, OPERATIONS, n=1)
+        raise invalid("op", f"unknown operation {shown(op)}", _EXPECTED_OPERATION, nearest)
+    return decoder
+
+
+# --- What is wrong, in words -----------------------------------------------------------------------------------------
+
+_MISSING_PATTERN: Final = re.compile(r"Object missing required field `(\w+)`")
+_UNKNOWN_PATTERN: Final = re.compile(r"Object contains unknown field `(.*?)`(?: - at .*)?", re.DOTALL)
+_FIELD_PATTERN: Final = re.compile(r"(.*?) - at `\$\.(\w+)`", re.DOTALL)
+_LIST_ORDER_PATTERN: Final = re.compile(r"(.*) - at `\$\.orders\[(\d+)\](\.\w+)?`", re.DOTALL)
+_TYPE_PATTERN: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`")
+_VALUE_PATTERN: Final = re.compile(r"Invalid value '(.*)'", re.DOTALL)
+
+
+def _explained(error: Exception, op: str | None, known: Iterable[str]) -> InvalidCommandError:
+    """The decoder's error in words that name the field, what is wrong with it and what is expected in that `op`."""
+    text = str(error)
+    if isinstance(error, RecursionError):
+        return InvalidCommandError("the JSON is nested too deeply; a command is one flat JSON object")
+    if isinstance(error, UnicodeError):
+        return InvalidCommandError("the JSON contains bytes that are not valid UTF-8; send JSON in UTF-8")
+    if not isinstance(error, msgspec.ValidationError):
+        return InvalidCommandError(f"not valid JSON: {text}; send one complete JSON object in UTF-8")
+    if match := _LIST_ORDER_PATTERN.fullmatch(text):
+        of_order = msgspec.ValidationError(f"{match[1]} - at `${match[3]}`" if match[3] else match[1])
+        return of_list_order(int(match[2]), _explained(of_order, "new", LIST_ORDER.__struct_fields__))
+    if match := _MISSING_PATTERN.match(text):
+        return invalid(match[1], "missing", _expectation(match[1], op) or "")
+    if match := _UNKNOWN_PATTERN.fullmatch(text):
+        return _unknown_field(match[1], known)
+    if match := _FIELD_PATTERN.fullmatch(text):
+        problem, field = match[1], match[2]
+        expectation = _expectation(field, op)
+        if expectation is not None:
+            if wrong_type := _TYPE_PATTERN.fullmatch(problem):
+                problem = f"got {wrong_type[2]}"
+            elif wrong_value := _VALUE_PATTERN.fullmatch(problem):
+                problem = f"invalid value {shown(wrong_value[1])}"
+            else:  # For `op`, the decoder does not say what it got.
+                problem = "not a string" if problem == "Expected `str`" else problem[:1].lower() + problem[1:]
+            return invalid(field, problem, expectation)
+    if match := _TYPE_PATTERN.fullmatch(text):
+        return InvalidCommandError(f"expected a JSON {match[1]}, got {match[2]}")
+    return InvalidCommandError(text)
+
+
+def _expectation(field: str, op: str | None) -> str | None:
+    return _EXPECTED_OPERATION if field == "op" else expected_of(field, None if op is None else COMMANDS[op])
+
+
+def _unknown_field(name: str, known: Iterable[str]) -> InvalidCommandError:
+    nearest = get_close_matches(name, known, n=1)
+    hint = f"did you mean {nearest[0]}?" if nearest else f"known fields: {', '.join(known)}"
+    return InvalidCommandError(f"{shown(name)}: unknown field; {hint}", name)

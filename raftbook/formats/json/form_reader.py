@@ -1,0 +1,243 @@
+"""Makes a command from a decoded form: checks its values, and fills in defaults."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, final
+
+from msgspec import UNSET
+from mypy_extensions import i64
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
+from raftbook.formats.json.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
+from raftbook.vocabulary.commands import (
+    COMMANDS,
+    NO_QUANTITY,
+    AddInstrument,
+    AddNode,
+    Command,
+    CreateKey,
+    NewList,
+    NewOrder,
+    Uncross,
+)
+from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
+from raftbook.vocabulary.types import (
+    ALL_ACCOUNTS,
+    MOST_LIST_ORDERS,
+    ListType,
+    Number,
+    OrderType,
+    Role,
+    TimeInForce,
+    TradingStatus,
+    row_of,
+)
+
+
+def _with_any_price(kind: Kind) -> Kind:
+    return kind._replace(lowest=ANY_NUMBER) if isinstance(kind, Amount) and kind.is_price else kind
+
+
+@final
+class _FormReader:
+    """How to read the forms of one class."""
+
+    __slots__ = ("command", "fields", "first", "is_order", "names_order")
+
+    def __init__(self, form: type[Form], any_price: bool) -> None:
+        self.command = command = COMMANDS[str(form.__struct_config__.tag)]
+        self.is_order = command is NewOrder
+        self.names_order = "order_id" in command._fields
+        declared = fields_in_json(command)
+        self.fields = [
+            FieldReader(
+                field.name,
+                _with_any_price(field.kind) if any_price else field.kind,
+                may_be_null=field.is_optional or (command, field.name) in HAVE_DEFAULTS,
+            )
+            for field in declared
+        ]
+        self.first: i64 = form.__struct_fields__.index(declared[0].name)
+        """Where the fields of the command begin among those of the form. They stand together and in the same order."""
+
+
+_READERS: Final[dict[type[Form], _FormReader]] = {}
+_READERS_OF_ANY_PRICE: Final[dict[type[Form], _FormReader]] = {}
+_UNSET: Final[object] = UNSET
+_LIMIT: Final = OrderType.LIMIT
+_MARKET: Final = OrderType.MARKET
+# The places of frozen fields in a NewOrder. Compiled, numbers that stand here cost nothing.
+_ACCOUNT: Final = 1
+_CLIENT_ORDER_ID: Final = 2
+_ORDER_TYPE: Final = 4
+_TIME_IN_FORCE: Final = 5
+_QUANTITY: Final = 7
+_POST_ONLY: Final = 8
+_EXPIRE_TIME: Final = 12
+_SPEND: Final = 14
+_PROCEEDS: Final = 19
+assert NewOrder._fields[_PROCEEDS] == "proceeds"
+_new_tuple: Final[Any] = tuple.__new__
+_SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
+
+
+def _reader(form: type[Form], any_price: bool) -> _FormReader:
+    readers = _READERS_OF_ANY_PRICE if any_price else _READERS
+    reader = readers.get(form)
+    if reader is None:
+        reader = readers[form] = _FormReader(form, any_price)
+    return reader
+
+
+def command_from_values(
+    form: type[Form],
+    given: tuple[Any, ...],
+    generate_client_order_id: Callable[[], str] | None,
+    admit: Admit | None = None,
+    any_price: bool = False,
+) -> Command:
+    """The command of a form whose fields have these values.
+
+    Raises InvalidCommandError. Without `admit`, it refuses every condition. Without `any_price`, which is for
+    contracts, it refuses an order whose price is not above zero.
+    """
+    reader = _reader(form, any_price)
+    values: list[Any] = [None] * len(reader.fields)
+    index: i64 = reader.first
+    for field in reader.fields:
+        value = given[index]
+        if value is not None and value is not _UNSET:
+            values[index - reader.first] = field.read(value)
+        index += 1
+    if reader.is_order:
+        _complete_order(values, generate_client_order_id)
+    elif reader.names_order:
+        _complete_change(values)
+    elif reader.command is NewList:
+        _complete_list(values, generate_client_order_id, _reader(FORMS["new"], any_price))
+    else:
+        _complete(reader.command, values)
+    # What `command(*values)` does, in half the time.
+    made: Command = _new_tuple(reader.command, values)
+    symbol = given[index] if index < len(given) else None
+    valid_for_s = given[0]  # Every form begins with it.
+    if valid_for_s is None and symbol is None:
+        return made
+    return _admitted(made, Conditions(valid_for_s, symbol), admit)
+
+
+def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
+    """Fills in defaults. `values` are in the order of the fields of NewOrder.
+
+    An order for an amount is a market order. An order with an `expire_time` is `gtd`, and others as their type says.
+    """
+    if values[_ACCOUNT] is None:
+        values[_ACCOUNT] = DEFAULT_ACCOUNT
+    if values[_CLIENT_ORDER_ID] is None:
+        if generate_client_order_id is None:
+            raise invalid("client_order_id", "missing", expected_of("client_order_id") or "")
+        values[_CLIENT_ORDER_ID] = generate_client_order_id()
+    has_amount = values[_SPEND] is not None or values[_PROCEEDS] is not None
+    if has_amount:
+        given = [NewOrder._fields[at] for at in (_QUANTITY, _SPEND, _PROCEEDS) if values[at] is not None]
+        if len(given) > 1:
+            raise InvalidCommandError(f"{given[0]}, {given[1]}: both are given; give one of them", given[1])
+        values[_QUANTITY] = NO_QUANTITY
+    elif values[_QUANTITY] is None:
+        raise invalid("quantity", "missing", expected_of("quantity") or "")
+    if values[_ORDER_TYPE] is None:
+        values[_ORDER_TYPE] = _MARKET if has_amount else _LIMIT
+    if values[_TIME_IN_FORCE] is None:
+        expires = values[_EXPIRE_TIME] is not None
+        values[_TIME_IN_FORCE] = TimeInForce.GTD if expires else row_of(values[_ORDER_TYPE]).time_in_force
+    values[_POST_ONLY] = values[_POST_ONLY] or False
+
+
+def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str] | None, reader: _FormReader) -> None:
+    """Fills in defaults, and reads the orders. `values` are in the order of the fields of NewList."""
+    symbol, account, name, list_type, items, not_after = values
+    if name is None:
+        if generate_client_order_id is None:
+            raise invalid("client_list_id", "missing", expected_of("client_list_id") or "")
+        name = generate_client_order_id()
+    if not 0 < len(items) <= MOST_LIST_ORDERS:
+        raise invalid("orders", f"{len(items)} orders are given", expected_of("orders") or "")
+    account = account or DEFAULT_ACCOUNT
+    orders = []
+    for place, item in enumerate(items):
+        defaults = {"symbol": symbol, "account": account, "client_order_id": id_in_list(name, place)}
+        try:
+            orders.append(_order_of_list(reader, item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
+        except InvalidCommandError as error:
+            raise of_list_order(place, error) from error
+    values[:] = [symbol, account, name, list_type, tuple(orders), not_after]
+
+
+def id_in_list(client_list_id: str, place: int) -> str:
+    """The client order id of the order at this place in a list, if it has none of its own."""
+    return f"{client_list_id}-{place + 1}"
+
+
+def _order_of_list(reader: _FormReader, item: object, defaults: dict[str, Any], *, is_exit: bool) -> NewOrder:
+    values: list[Any] = []
+    for name, field in zip(NewOrder._fields, reader.fields, strict=True):
+        given = getattr(item, name, None)
+        values.append(defaults.get(name) if given is None or given is _UNSET else field.read(given))
+    if is_exit and values[_QUANTITY] is None and values[_SPEND] is None and values[_PROCEEDS] is None:
+        values[_QUANTITY] = NO_QUANTITY
+    _complete_order(values, None)
+    return NewOrder(*values)
+
+
+def of_list_order(place: int, error: InvalidCommandError) -> InvalidCommandError:
+    """The error of a new order, for the order at this place in a list."""
+    text = str(error)
+    if error.field is None or not text.startswith(error.field):
+        return InvalidCommandError(f"orders[{place}]: {text}", f"orders[{place}]")
+    return InvalidCommandError(f"orders[{place}].{text}", f"orders[{place}].{error.field}")
+
+
+def _complete_change(values: list[Any]) -> None:
+    """Of a cancel or replace. `values` begin with account, order id and client order id."""
+    if values[0] is None:
+        values[0] = DEFAULT_ACCOUNT
+    if (values[1] is None) == (values[2] is None):
+        problem = "neither is given" if values[1] is None else "both are given"
+        raise InvalidCommandError(f"order_id, client_order_id: {problem}; give exactly one of them", "client_order_id")
+
+
+def _complete(command: type[Command], values: list[Any]) -> None:
+    """Fills in defaults of the other commands."""
+    if command._fields[0] == "account" and values[0] is None:
+        values[0] = DEFAULT_ACCOUNT
+    if command is AddInstrument:
+        for place in (3, 4):  # tick_size and lot_size are the smallest step.
+            values[place] = values[place] or Number(1, values[place - 2])
+    elif command is Uncross:
+        values[1] = values[1] or TradingStatus.TRADING
+    elif command is CreateKey and values[3] is None:
+        values[3] = (ALL_ACCOUNTS,) if values[2] is Role.ADMIN else ()
+    elif command is AddNode:
+        values[3] = values[3] or False
+        values.append(None)  # The signing key.
+
+
+def _admitted(command: Command, conditions: Conditions, admit: Admit | None) -> Command:
+    valid_for_s, symbol = conditions
+    if valid_for_s is not None:
+        if command.not_after is not None:
+            raise InvalidCommandError(
+                "valid_for_s: cannot be combined with not_after; leave one of them out", "valid_for_s"
+            )
+        if not 0 < valid_for_s <= MAX_VALID_FOR_S:
+            raise invalid("valid_for_s", f"{valid_for_s:g} is out of range", expected_of("valid_for_s") or "")
+    if symbol is not None:
+        _SYMBOL.read(symbol)
+    if admit is None:
+        field = "symbol" if symbol is not None else "valid_for_s"
+        raise InvalidCommandError(
+            f"{field}: only a node can check this, and this command does not contact one; leave the field out", field
+        )
+    return admit(command, conditions)

@@ -1,0 +1,171 @@
+"""The JSON object of each command, as msgspec decodes it.
+
+These forms follow from the commands (vocabulary/commands.py). In JSON, some fields have defaults, and a command may
+have conditions for the node that takes it. A field that is `null` counts as missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, cast
+
+import msgspec
+from msgspec import UNSET, Meta, Raw, UnsetType
+
+from raftbook.formats.json.fields import MAX_VALID_FOR_S
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, NUMBER_SYNTAX
+from raftbook.formats.json.typed.schedule_items import schema_of_items
+from raftbook.vocabulary.commands import (
+    COMMANDS,
+    OF_TRADERS,
+    AddInstrument,
+    AddNode,
+    CancelOrder,
+    Command,
+    CreateKey,
+    NewList,
+    NewOrder,
+    ReplaceOrder,
+    Uncross,
+)
+from raftbook.vocabulary.fields import Accounts, Amount, Field, Items, Orders, Word, fields_of, pattern_of, schema
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDERS, NEWEST_LEVEL
+
+
+class Conditions(NamedTuple):
+    """What the node that takes a command checks. It does not enter the log."""
+
+    valid_for_s: float | None = None
+    """The node adds it to its log time, and so sets `not_after`."""
+    symbol: str | None = None
+    """The symbol that the order of a `cancel` or `replace` must have."""
+
+
+Admit: TypeAlias = Callable[[Command, Conditions], Command]
+"""Returns what enters the log for a command with conditions. Raises InvalidCommandError if they do not hold."""
+
+OPERATIONS: Final = tuple(COMMANDS)
+"""The values of `op`."""
+
+HAVE_DEFAULTS: Final = (
+    *[(kind, "account") for kind in OF_TRADERS],
+    *[(NewOrder, name) for name in ("client_order_id", "order_type", "time_in_force", "quantity", "post_only")],
+    *[(AddInstrument, name) for name in ("tick_size", "lot_size")],
+    (NewList, "client_list_id"),
+    (Uncross, "status"),
+    (CreateKey, "accounts"),
+    (AddNode, "is_voter"),
+)
+"""The fields that JSON may leave out, though the command needs them."""
+
+
+_ABOVE_ZERO: Final = r"(?=[0.]*[1-9])"
+_LEAST_NUMBER: Final = 10.0**-MAX_DECIMALS
+
+
+def _number_schema(kind: Amount, *, is_optional: bool) -> dict[str, Any]:
+    if kind.is_price:
+        description = f"{kind.description} It is above zero, except in a contract."
+        kind = kind._replace(description=description, lowest=kind.lowest_at(NEWEST_LEVEL))
+    sign = "-?" if kind.lowest < 0 else _ABOVE_ZERO if kind.lowest else ""
+    text = {
+        "type": "string",
+        "pattern": pattern_of(sign + NUMBER_SYNTAX),
+        "maxLength": MAX_NUMBER_CHARACTERS - 2,  # Without the quotes.
+    }
+    number = {"type": "number", "minimum": _LEAST_NUMBER if kind.lowest > 0 else kind.lowest, "maximum": MAX_INTEGER}
+    return {
+        "anyOf": [text, number, *([{"type": "null"}] if is_optional else [])],
+        "description": f"{kind.description} Send it as a string to keep it exact.",
+        "examples": [kind.example],
+    }
+
+
+def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tuple[str, Any]:
+    """Name, type and default of a form's field. A number stays in its JSON, so that it is exact."""
+    name, kind, hint = field.name, field.kind, field.type
+    if isinstance(kind, Amount):
+        number = Annotated[Raw, Meta(extra_json_schema=_number_schema(kind, is_optional=is_optional))]
+        return (name, number | UnsetType, UNSET) if is_optional else (name, number)
+    if isinstance(kind, Word):
+        hint = Annotated[str, schema(kind)]
+    elif isinstance(kind, Accounts):
+        hint = Annotated[list[str], schema(kind)]
+    elif isinstance(kind, Items):
+        hint = Annotated[list[Any], Meta(extra_json_schema=schema_of_items(kind))]
+    elif isinstance(kind, Orders):
+        orders: Any = list
+        hint = Annotated[orders[LIST_ORDER], Meta(extra_json_schema={"minItems": 1, "maxItems": MOST_LIST_ORDERS})]
+    if field.added is not None:
+        level, description = field.added
+        hint = Annotated[hint, Meta(description=f"{description} From feature level {level} on.")]
+    return (name, hint | None, None) if is_optional else (name, hint)
+
+
+def _form_fields(command: type[Command], fields: Iterable[Field]) -> list[Any]:
+    return [
+        _form_field(field, is_optional=field.is_optional or (command, field.name) in HAVE_DEFAULTS) for field in fields
+    ]
+
+
+OF_THE_LIST: Final = ("symbol", "account", "not_after")
+"""The fields of a new order that JSON gives to its list."""
+LIST_ORDER: Final[Any] = msgspec.defstruct(
+    "ListOrderForm",
+    _form_fields(NewOrder, [field for field in fields_of(NewOrder) if field.name not in OF_THE_LIST]),
+    module=__name__,
+    namespace={"__doc__": "An order of a list. Without a client order id, it gets that of the list and -1, -2 or -3."},
+    kw_only=True,
+    forbid_unknown_fields=True,
+)
+
+
+class Form(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """The field that every command may have in JSON only."""
+
+    valid_for_s: Annotated[
+        float | None,
+        Meta(
+            extra_json_schema={
+                "exclusiveMinimum": 0,
+                "maximum": MAX_VALID_FOR_S,
+                "description": "How long the command may wait for execution, counted from when a node receives it. "
+                "Use it instead of `not_after` if the client's clock may be wrong.",
+            }
+        ),
+    ] = None
+
+
+SYMBOL: Final = next(field for field in fields_of(NewOrder) if field.name == "symbol")
+
+_FormT = TypeVar("_FormT", bound=Form)
+
+
+def fields_in_json(command: type[Command]) -> tuple[Field, ...]:
+    """The fields that a client may give. Only a node enters its signing key."""
+    return tuple(field for field in fields_of(command) if field.name != "signing_key")
+
+
+def form_of(op: str, base: type[_FormT]) -> type[_FormT]:
+    """The form of this kind of command, with the fields of `base` besides its own."""
+    command = COMMANDS[op]
+    fields = fields_in_json(command)
+    if command in (CancelOrder, ReplaceOrder):
+        # JSON may have the symbol too. If the order has another one, the node refuses the command.
+        fields = (*fields, SYMBOL._replace(is_optional=True))
+    form: Any = msgspec.defstruct(
+        f"{command.__name__}{base.__name__}",
+        _form_fields(command, fields),
+        bases=(base,),
+        module=__name__,
+        namespace={"__doc__": command.__doc__},
+        tag_field="op",
+        tag=op,
+        kw_only=True,
+        forbid_unknown_fields=True,
+    )
+    return cast("type[_FormT]", form)
+
+
+FORMS: Final[Mapping[str, type[Form]]] = {op: form_of(op, Form) for op in COMMANDS}
+"""`op` -> its form."""

@@ -1,0 +1,96 @@
+"""Exact numbers: from the digits of JSON, never through a binary float, and back to decimal text.
+
+Exponents are allowed, since some programs write 0.00001 as 1e-05. NaN, infinities, a leading `+` or zero, and blanks
+are refused.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from raftbook.formats.json.typed.typed_numbers import doubt_about
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
+
+if TYPE_CHECKING:
+    from raftbook.vocabulary.records import Instrument
+
+MAX_NUMBER_CHARACTERS: Final = 64
+
+NUMBER_SYNTAX: Final = r"(0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?"
+"""Whole part, fraction and exponent of a number that is not negative."""
+
+_NUMBER_PATTERN: Final = re.compile(rf'("?)(-?){NUMBER_SYNTAX}\1'.encode())
+
+
+def shown(text: str) -> str:
+    """What a client sent, short enough for a message."""
+    return repr(text) if len(text) <= 40 else f"{text[:40]!r}… ({len(text)} characters)"
+
+
+def parse_number(text: bytes, lowest: int) -> Number | str:
+    """An exact number from the digits of a JSON number or string, or what is wrong with it.
+
+    `lowest` is 1, 0, or negative if the number may be.
+
+    `text` must not be longer than MAX_NUMBER_CHARACTERS.
+    """
+    match = _NUMBER_PATTERN.fullmatch(text)
+    if match is None:
+        # msgspec does not check Raw values, so the bytes may not be valid UTF-8.
+        written = text.decode(errors="replace").strip('"')
+        return doubt_about(written) or f"{shown(written)} is not a decimal number"
+    _, sign, whole, fraction, exponent = match.groups()
+    decimals = len(fraction) if fraction else 0
+    mantissa = int(whole + fraction) if fraction else int(whole)
+    if exponent:
+        decimals -= int(exponent)
+    if decimals < 0:
+        mantissa *= 10**-decimals
+        decimals = 0
+    if lowest >= 0 and (sign or mantissa < lowest):
+        return f"{text.decode()} is {'below' if lowest == 0 else 'not above'} zero"
+    if decimals > MAX_DECIMALS:
+        return f"{text.decode()} has more than {MAX_DECIMALS} decimal places"
+    if mantissa > MAX_INTEGER:
+        return f"{text.decode()} is too large for a signed 64-bit integer"
+    return Number(-mantissa if sign else mantissa, decimals)
+
+
+def number_text(number: Number) -> str:
+    """A number with as many decimals as it was written with."""
+    return decimal_text(number.mantissa, number.decimals)
+
+
+@lru_cache(maxsize=65_536)
+def decimal_text(units: int, decimals: int) -> str:
+    """`units` of 10**-`decimals` as a decimal string with exactly that many decimals. Cached, as they repeat."""
+    if decimals == 0:
+        return str(units)
+    if units < 0:
+        return f"-{decimal_text(-units, decimals)}"
+    digits = str(units)
+    if len(digits) > decimals:
+        return f"{digits[:-decimals]}.{digits[-decimals:]}"
+    return f"0.{digits:0>{decimals}}"
+
+
+def price_text(price: int, instrument: Instrument) -> str:
+    """The real price of one that the engine has. Those of a contract count from its floor."""
+    return decimal_text(price + (instrument.floor_price or 0), instrument.price_decimals)
+
+
+def average_price(notional: int, quantity: int, decimals: int) -> str:
+    """`notional` / `quantity` in units of 10**-`decimals`, as a decimal string."""
+    return decimal_text(*average_units(notional, quantity, decimals))
+
+
+def average_units(notional: int, quantity: int, decimals: int) -> tuple[int, int]:
+    """The average price and its decimals: up to four more than prices have. It is rounded there."""
+    units = (notional * 10_000 + quantity // 2) // quantity
+    more = 4
+    while more > 0 and units % 10 == 0:
+        units //= 10
+        more -= 1
+    return units, decimals + more

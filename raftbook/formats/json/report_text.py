@@ -1,0 +1,717 @@
+"""Events, orders and reports as JSON text, made from their bytes in one pass.
+
+The engine has written the bytes (vocabulary/event_bytes.py). shapes.py says how each field looks in JSON. Symbols,
+accounts and origins need no escapes, since their patterns allow no such character.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+from librt.strings import BytesWriter, read_i32_be, read_i64_be, read_i64_le, write_i64_le
+
+from raftbook.formats.json.numbers import average_units, decimal_text
+from raftbook.formats.json.pieces import IS_COMPILED, NO_PIECE, Piece, escaped, write_decimal, write_whole
+from raftbook.formats.json.shapes import (
+    ANY_INTEGER,
+    AVERAGED,
+    BOUND,
+    COMMAND_SHAPES,
+    DETAIL,
+    ESCAPED,
+    EVENT_SHAPES,
+    FEE,
+    FILLED,
+    FLAG,
+    INLINE,
+    INTEGER,
+    ITEMS,
+    JOINED,
+    NOT_AFTER,
+    NUMBER,
+    ORDERS,
+    PRICE,
+    SHAPES,
+    SYMBOL,
+    TEXT,
+    TEXTS,
+    TIP,
+    WORD,
+    WORDS,
+    Shape,
+)
+from raftbook.formats.json.typed.schedule_items import write_items
+from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
+from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, decode_plain, encode_plain
+from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection
+from raftbook.vocabulary.execution import APART
+from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from mypy_extensions import i64
+
+    from raftbook.vocabulary.execution import Execution
+    from raftbook.vocabulary.records import (
+        AccountRecord,
+        AssetRecord,
+        BalanceRecord,
+        Instrument,
+        KeyRecord,
+        PositionRecord,
+        Schedule,
+    )
+
+_LABELS: Final = [b""] + [f'{{"event":"{kind.label}"'.encode() for kind in EventKind]
+
+_encode_json: Final = msgspec.json.encode
+_SLOTS: Final = 4_093
+"""For pieces of orders with the same decimals. A prime."""
+
+
+def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int) -> None:
+    units, places = average_units(notional, quantity, decimals)
+    out.write(b',"average_price":"')
+    if 0 <= units <= MAX_INTEGER:
+        write_decimal(out, units, places)
+    else:
+        out.write(decimal_text(units, places).encode())
+    out.append(34)
+
+
+@final
+class EventText:
+    """Reads `raw` from `at` on, and writes it to `out` as JSON.
+
+    It remembers what the next text probably needs again: the symbol, the place in the log, and the order. A report
+    tells its order twice.
+    """
+
+    __slots__ = (
+        "_accepted_head",
+        "_decimals",
+        "_floor",
+        "_instrument_count",
+        "_instruments",
+        "_log_index",
+        "_names_symbol",
+        "_not_after",
+        "_order_amounts",
+        "_order_at",
+        "_order_end",
+        "_order_name",
+        "_order_symbol",
+        "_order_terms",
+        "_origin",
+        "_pieces",
+        "_place",
+        "_reason",
+        "_rejected_head",
+        "_scratch",
+        "_symbol",
+        "_time",
+        "at",
+        "is_duplicate",
+        "out",
+        "own_out",
+        "raw",
+    )
+
+    def __init__(self) -> None:
+        self.out = self.own_out = BytesWriter()
+        self._scratch = BytesWriter()
+        self.raw = b""
+        self.at: i64 = 0
+        self._origin: str | None = None
+        """The origin of the last report."""
+        self._accepted_head = self._rejected_head = b""
+        """How the reports of this origin begin."""
+        self._reason = b""
+        """The reason and the detail of the last refusal, as JSON."""
+        self.is_duplicate = False
+        """Whether the last event answers a repeated submission."""
+        self._not_after: int = 0
+        """That of the refused command, 0 without one."""
+        self._instruments: Mapping[str, Instrument] = {}
+        self._instrument_count = 0
+        self._symbol = NO_PIECE
+        self._names_symbol = True
+        """Whether the next symbol is written. A record in an event leaves it out if the event has it."""
+        self._decimals = bytes(AVERAGED + 1)
+        """How many decimals a number has, by its kind."""
+        self._floor: i64 = 0
+        self._pieces = _pieces_for(self._decimals, 0)
+        self._log_index: i64 = NONE
+        self._time: i64 = NONE
+        self._place = NO_PIECE
+        """Log index and time. All events of an entry have the same."""
+        # The last order: its place in `raw`, and its JSON.
+        self._order_at: i64 = NONE
+        self._order_end: i64 = 0
+        self._order_name = self._order_symbol = self._order_terms = self._order_amounts = b""
+
+    def begin(self, out: BytesWriter, instruments: Mapping[str, Instrument]) -> None:
+        """Starts a new text at the end of `out`."""
+        self.out = out
+        self._reason = b""
+        self.is_duplicate = False
+        self._names_symbol = True
+        if instruments is not self._instruments or len(instruments) != self._instrument_count:
+            self._instruments = instruments
+            self._instrument_count = len(instruments)
+            self._symbol = NO_PIECE
+
+    def read(self, raw: bytes, at: i64) -> None:
+        """Goes on with other bytes."""
+        self.raw = raw
+        self.at = at
+        self._order_at = NONE
+
+    # The bytes.
+
+    def _integer(self) -> i64:
+        raw, at = self.raw, self.at
+        value: i64 = raw[at]
+        if value < 0x80:
+            self.at = at + 1
+        elif value == 0xCC:
+            value = raw[at + 1]
+            self.at = at + 2
+        elif value == 0xCD:
+            value = raw[at + 1]
+            value = value << 8 | raw[at + 2]
+            self.at = at + 3
+        elif value == 0xCE:
+            signed: int = read_i32_be(raw, at + 1)
+            value = signed & 0xFFFF_FFFF
+            self.at = at + 5
+        else:
+            assert value == 0xCF, "an integer from 0 to 2**63 - 1"
+            value = read_i64_be(raw, at + 1)
+            self.at = at + 9
+        return value
+
+    def _any_integer(self) -> int:
+        """As `_integer`, but also below zero and from 2**63 on. Programs that use the engine directly may send such."""
+        raw, at = self.raw, self.at
+        first: int = raw[at]
+        if first < 0xCF:
+            return self._integer()
+        if first >= 0xE0:
+            self.at = at + 1
+            return first - 0x100
+        end = at + 1 + (1 << (first & 3))
+        self.at = end
+        return int.from_bytes(raw[at + 1 : end], "big", signed=first != 0xCF)
+
+    def _text_size(self) -> i64:
+        """Reads the head of a text."""
+        raw, at = self.raw, self.at
+        size: i64 = raw[at] - 0xA0
+        self.at = at + 1
+        if size >= 32:
+            size = raw[at + 1]
+            self.at = at + 2
+            if raw[at] == 0xDA:
+                size = size << 8 | raw[at + 2]
+                self.at = at + 3
+        return size
+
+    def _text(self) -> bytes:
+        size = self._text_size()
+        begin = self.at
+        self.at = begin + size
+        return self.raw[begin : begin + size]
+
+    def _copy_text(self, out: BytesWriter) -> None:
+        """The next text, with the quote at its end."""
+        size = self._text_size()
+        raw, begin = self.raw, self.at
+        self.at = begin + size
+        if IS_COMPILED and size <= 16 and begin + 16 <= len(raw):
+            write_i64_le(out, read_i64_le(raw, begin))
+            write_i64_le(out, read_i64_le(raw, begin + 8))
+            out.truncate(len(out) - 16 + size)
+        else:
+            out.write(raw[begin : begin + size])
+        out.append(34)
+
+    def _length(self) -> i64:
+        """The length of an array."""
+        raw, at = self.raw, self.at
+        length: i64 = raw[at] - 0x90
+        self.at = at + 1
+        if length >= 16:
+            length = raw[at + 1]
+            length = length << 8 | raw[at + 2]
+            self.at = at + 3
+        return length
+
+    def _has_value(self) -> bool:
+        """Whether the next field has a value. If not, it is passed over."""
+        if self.raw[self.at] != NIL:
+            return True
+        self.at += 1
+        return False
+
+    def _read_symbol(self) -> None:
+        at = self.at
+        if self._symbol.stands_at(self.raw, at):
+            self.at = at + self._symbol.size
+            return
+        symbol = self._text()
+        self._symbol = Piece(self.raw[at : self.at], 1, b',"symbol":"' + symbol + b'"')
+        instrument = self._instruments.get(symbol.decode())
+        if instrument is not None:  # The refusal of an unknown symbol has no amounts of its own.
+            prices, quantities = instrument.price_decimals, instrument.quantity_decimals
+            notionals = prices + quantities
+            self._decimals = bytes(
+                (0, 0, prices, quantities, quantities, notionals, PERCENT_DECIMALS, quantities, notionals)
+            )
+            self._floor = instrument.floor
+            self._pieces = _pieces_for(self._decimals, self._floor)
+
+    # The text.
+
+    def event(self) -> None:
+        """The next event."""
+        out = self.out
+        length = self._length()
+        number: i64 = self.raw[self.at]
+        self.at += 1
+        out.write(_LABELS[number])
+        shape = EVENT_SHAPES[number]
+        self._names_symbol = True
+        if shape.place_index > 1:  # Before log index and time, it may have a symbol and a sequence.
+            if self._has_value():
+                self._read_symbol()
+                out.write(self._symbol.text)
+                self._names_symbol = False
+            if self._has_value():
+                out.write(b',"sequence":')
+                write_whole(out, self._integer())
+        if self._place.stands_at(self.raw, self.at):
+            self.at += self._place.size
+        else:
+            self._set_place(self._integer(), self._integer())
+        out.write(self._place.text)
+        if shape is _REFUSAL:
+            self._refusal()
+        elif shape is _OF_SESSION:
+            self._reason = b',"reason":"' + self._text() + b'"'
+            out.write(self._reason)
+        else:
+            self._fields(out, shape, shape.place_index + 2, length)
+        out.append(125)
+
+    def _set_place(self, log_index: i64, time: i64) -> None:
+        self._log_index = log_index
+        self._time = time
+        raw = encode_plain(log_index) + encode_plain(time)
+        self._place = Piece(raw, 2, b',"log_index":%d,"timestamp":%d' % (log_index, time))
+
+    def report(self, origin: str, origin_sequence: i64, execution: Execution) -> None:
+        """`execution` has its events as bytes."""
+        out, result = self.out, execution.result
+        assert result is not None
+        if origin != self._origin:
+            self._origin = origin
+            self._accepted_head = b'{"status":"accepted","origin":"%b","origin_sequence":' % origin.encode()
+            self._rejected_head = self._accepted_head.replace(b"accepted", b"rejected", 1)
+        out.write(self._accepted_head if execution.accepted else self._rejected_head)
+        write_whole(out, origin_sequence)
+        if execution.log_index != self._log_index or execution.timestamp != self._time:
+            self._set_place(execution.log_index, execution.timestamp)
+        out.write(self._place.text)
+        if execution.order_at <= APART:
+            self.read(result.orders, APART - execution.order_at)
+            if are_orders(self.raw, self.at):
+                self._orders()
+            else:
+                self.order(_ORDER_MEMBER)
+            self.read(result.events, execution.first)
+        else:
+            self.read(result.events, execution.order_at)
+            if execution.order_at == NONE:
+                out.write(b',"order":null')
+            else:
+                self.order(_ORDER_MEMBER)
+            self.at = execution.first
+        out.write(b',"events":[')
+        while self.at < execution.end:
+            if self.at > execution.first:
+                out.append(44)
+            self.event()
+        out.append(93)
+        if not execution.accepted:
+            out.write(self._reason)
+        if self.is_duplicate:
+            out.write(b',"duplicate":true')
+        out.append(125)
+
+    def order(self, opening: bytes) -> None:
+        """The next order, in an object of its own. `opening` ends with its brace."""
+        self._read_order()
+        out = self.out
+        out.write(opening)
+        out.write(self._order_name)
+        out.write(self._order_symbol)
+        out.write(self._order_terms)
+        out.write(self._order_amounts)
+        out.append(125)
+
+    def _orders(self) -> None:
+        """Those of a list."""
+        self.out.write(b',"orders":[')
+        for place in range(self._length()):
+            self.order(b",{" if place else b"{")
+        self.out.append(93)
+
+    def _read_order(self) -> None:
+        """Makes the JSON of the next order, unless it is that of the last one."""
+        if self.at != self._order_at:
+            out, raw = self._scratch, self.raw
+            self._order_at = self.at
+            length = self._length()
+            out.truncate(0)
+            out.write(b'"order_id":')
+            write_whole(out, self._integer())
+            out.write(b',"client_order_id":"')
+            out.write(escaped(self._text()))
+            out.write(b'","account":"')
+            self._copy_text(out)
+            self._order_name = out.getvalue()
+            self._read_symbol()
+            self._order_symbol = self._symbol.text
+            # Eight bytes choose the slot of a piece: those that end with the price, and those that begin after it.
+            end = after_fields(raw, self.at + _PRICE_AT - _SIDE_AT, 1)
+            self._order_terms = self._piece(_SIDE_AT, _PRICE_AT + 1, read_i64_le(raw, end - 8) % _SLOTS + raw[self.at])
+            self._order_amounts = self._piece(_PRICE_AT + 1, length, read_i64_le(raw, end) % _SLOTS)
+            self._order_end = self.at
+        self.at = self._order_end
+
+    def _piece(self, first: i64, end: i64, slot: i64) -> bytes:
+        """The fields of an order from `first` to before `end`: numbers and words, which often come again."""
+        begin, piece = self.at, self._pieces[slot]
+        if piece.count == end - first and piece.stands_at(self.raw, begin):
+            self.at = begin + piece.size
+            return piece.text
+        self._scratch.truncate(0)
+        self._fields(self._scratch, _ORDER, first, end)
+        text = self._scratch.getvalue()
+        self._pieces[slot] = Piece(self.raw[begin : self.at], end - first, text)
+        return text
+
+    def record(self, shape: Shape) -> None:
+        """The fields of the next record, each with a comma in front."""
+        self._fields(self.out, shape, 0, self._length())
+
+    def _fields(self, out: BytesWriter, shape: Shape, first: i64, end: i64) -> None:
+        """The fields from `first` to before `end`, each with a comma in front."""
+        raw, names, kinds = self.raw, shape.names, shape.kinds
+        at, index, follows_value = self.at, first, False
+        filled: i64 = 0
+        while index < end:
+            value: i64 = raw[at]
+            if value in (NIL, FALSE):
+                at += 1
+                index += 1
+                follows_value = False
+                continue
+            kind: i64 = kinds[index]
+            if kind >= WORD:
+                at += 1
+                while kinds[index + 1] == JOINED:
+                    value = value << 3 | raw[at]
+                    at += 1
+                    index += 1
+                out.write(WORDS[kind - WORD][value])
+            elif kind <= AVERAGED:
+                if value < 0x80:
+                    at += 1
+                else:
+                    self.at = at
+                    value = self._integer()
+                    at = self.at
+                if kind == INTEGER:
+                    out.write(names[index])
+                    write_whole(out, value)
+                elif self._floor != 0 and kind in (PRICE, AVERAGED):
+                    self._from_floor(out, names[index], kind, value, filled)
+                elif kind != TIP or follows_value:
+                    out.write(names[index])
+                    write_decimal(out, value, self._decimals[kind])
+                    out.append(34)
+                    if kind == FILLED:
+                        filled = value
+                    elif kind == AVERAGED and filled > 0:
+                        _write_average(out, value, filled, self._decimals[PRICE])
+            else:
+                self.at = at
+                if kind == TEXT:
+                    out.write(names[index])
+                    self._copy_text(out)
+                else:
+                    self._field(out, shape, names[index], kind)
+                at = self.at
+            index += 1
+            follows_value = True
+        self.at = at
+
+    def _from_floor(self, out: BytesWriter, name: bytes, kind: i64, value: int, filled: int) -> None:
+        """A price of a contract, or the notional of an order that has `filled` so much. Both count from the floor."""
+        floor: int = self._floor
+        real = value + (floor if kind == PRICE else floor * filled)
+        out.write(name + decimal_text(real, self._decimals[kind]).encode() + b'"')
+        if kind == AVERAGED and filled > 0:
+            _write_average(out, real, filled, self._decimals[PRICE])
+
+    def _field(self, out: BytesWriter, shape: Shape, name: bytes, kind: i64) -> None:
+        """A field of one of the other kinds."""
+        if kind == SYMBOL:
+            self._read_symbol()
+            if self._names_symbol:
+                out.write(self._symbol.text)
+        elif kind == INLINE:
+            if shape.second is _ORDER:
+                self._read_order()
+                out.append(44)
+                out.write(self._order_name)
+                out.write(self._order_terms)
+                out.write(self._order_amounts)
+            else:
+                assert shape.second is not None
+                self.record(shape.second)
+        elif kind == ESCAPED:
+            out.write(name)
+            out.write(escaped(self._text()))
+            out.append(34)
+        elif kind == FLAG:
+            self.at += 1
+            out.write(name)
+            out.write(b"true")
+            self.is_duplicate = name == _DUPLICATE
+        elif kind == ANY_INTEGER:
+            out.write(name)
+            out.write(b"%d" % self._any_integer())
+        elif kind == NUMBER:
+            self._length()
+            out.write(name)
+            mantissa = self._any_integer()
+            out.write(decimal_text(mantissa, self._integer()).encode())
+            out.append(34)
+        elif kind in (FEE, BOUND):
+            out.write(name)
+            out.write(
+                decimal_text(self._any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE]).encode()
+            )
+            out.append(34)
+        elif kind == ITEMS:
+            out.write(name + self._items(name[2:-2].decode()))
+        elif kind == NOT_AFTER:
+            self._not_after = self._any_integer()
+        elif kind == DETAIL:
+            self._text()  # The refusal of malformed bytes has the same detail.
+        elif kind == ORDERS:
+            out.write(name)
+            self._refused_orders(out)
+        else:
+            assert kind == TEXTS, "refusals are written by themselves"
+            out.write(name)
+            self._texts(out)
+
+    def _items(self, field: str) -> bytes:
+        begin = self.at
+        self.at = after_fields(self.raw, begin, 1)
+        return _encode_json(write_items(field, decode_plain(self.raw[begin : self.at])))
+
+    def _texts(self, out: BytesWriter) -> None:
+        left = self._length()
+        separator = 91
+        if left == 0:
+            out.append(separator)
+        while left > 0:
+            left -= 1
+            out.append(separator)
+            out.append(34)
+            self._copy_text(out)
+            separator = 44
+        out.append(93)
+
+    def _new_order(self, out: BytesWriter, first: i64, end: i64) -> None:
+        """As `_fields`, for a new order that may have no quantity."""
+        self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, _QUANTITY_AT)
+        first = _QUANTITY_AT
+        if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
+            self.at += 3
+            first += 1
+        self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, end)
+
+    def _refused_orders(self, out: BytesWriter) -> None:
+        """Those of a list, without its symbol and account."""
+        for place in range(self._length()):
+            length = self._length()
+            self.at = after_fields(self.raw, self.at, _NAME_AT)
+            fields = BytesWriter()
+            self._new_order(fields, _NAME_AT, length)
+            out.write((b",{" if place else b"[{") + fields.getvalue()[1:] + b"}")
+        out.append(93)
+
+    def _refusal(self) -> None:
+        """The fields of the refused command, and why it was refused."""
+        out = self.out
+        length = self._length()
+        number = self._integer()
+        self._not_after = 0
+        if number == NEW_ORDER and length >= _WITH_SPEND:
+            self._new_order(out, 0, length - 1)
+        else:
+            self._fields(out, COMMAND_SHAPES[number], 0, length - 1)
+        self._read_reason(is_command=number != 0)
+        out.write(b',"status":"rejected"')
+        out.write(self._reason)
+        if self._has_value():
+            self.order(_ORDER_MEMBER)
+        self.is_duplicate = self.raw[self.at] == TRUE
+        self.at += 1
+        if self.is_duplicate:
+            out.write(_DUPLICATE)
+            out.write(b"true")
+
+    def _read_reason(self, *, is_command: bool) -> None:
+        """The reason of a refusal, and its detail."""
+        end = after_fields(self.raw, self.at, 2)
+        raw = self.raw[self.at : end]
+        text = _REASONS.get(raw)
+        if text is None:
+            reason = self._text()
+            detail = self._text().decode() if self._has_value() else ""
+            is_late = reason in _TIMES_PASSED
+            if is_late and is_command:
+                detail = words_of_lateness(reason.decode(), detail, self._time, self._not_after)
+            text = b',"reason":"' + reason + b'"' + (b',"detail":' + _encode_json(detail) if detail else b"")
+            if not is_late and len(_REASONS) < _MOST_REASONS:
+                _REASONS[raw] = text
+        self.at = end
+        self._reason = text
+
+
+_ORDER: Final = SHAPES[OrderState]
+_SIDE_AT: Final = OrderState.__struct_fields__.index("side")
+_PRICE_AT: Final = OrderState.__struct_fields__.index("price")
+_ORDER_MEMBER: Final = b',"order":{'
+_PIECES: Final[dict[tuple[bytes, int], list[Piece]]] = {}
+"""By the decimals of their numbers, and the floor of their prices."""
+_MOST_KINDS_OF_PIECES: Final = 1_000
+_REASONS: Final[dict[bytes, bytes]] = {}
+"""The JSON of reasons with their details, by their bytes."""
+_MOST_REASONS: Final = 1_000
+_REFUSAL: Final = SHAPES[Rejection]
+_OF_SESSION: Final = SHAPES[SessionRejection]
+_DUPLICATE: Final = b',"duplicate":'
+_NAME_AT: Final = NewOrder._fields.index("client_order_id")
+_QUANTITY_AT: Final = NewOrder._fields.index("quantity")
+_WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
+"""The length of a refused order with `spend`, with its type."""
+_TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())
+
+
+def _pieces_for(decimals: bytes, floor: int) -> list[Piece]:
+    pieces = _PIECES.get((decimals, floor))
+    if pieces is None:
+        if len(_PIECES) >= _MOST_KINDS_OF_PIECES:
+            _PIECES.clear()
+        pieces = _PIECES[decimals, floor] = [NO_PIECE] * (_SLOTS + SELL)
+    return pieces
+
+
+def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -> str:
+    """The detail of a refusal because time has passed. It includes log time, since the client's clock may differ."""
+    if reason == Reason.EXPIRED:
+        return f"{detail} (log time was {log_time})"
+    late_s = (log_time - not_after) / 1e9
+    return (
+        f"{detail}{'; ' if detail else ''}"
+        f"log time was {log_time}, {late_s:.3f} s past not_after {not_after}; if nothing delayed the "
+        "command, the clock by which not_after was set is slow: set it, or send valid_for_s"
+    )
+
+
+# --- Whole documents -------------------------------------------------------------------------------------------------
+
+_SPARE: Final = [EventText() for _ in range(4)]
+"""Those that nobody uses now. Their buffers have grown, and they know the latest symbol.
+
+One is enough as long as no two threads write at the same time. The others keep the list from freeing its memory.
+"""
+
+
+def _spare() -> EventText:
+    try:
+        return _SPARE.pop()
+    except IndexError:
+        return EventText()
+
+
+def _begin(instruments: Mapping[str, Instrument], raw: bytes) -> EventText:
+    text = _spare()
+    text.own_out.truncate(0)
+    text.begin(text.own_out, instruments)
+    text.read(raw, 0)
+    return text
+
+
+def _end(text: EventText) -> bytes:
+    written = text.out.getvalue()
+    _SPARE.append(text)
+    return written
+
+
+def event_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
+    """An event as JSON. `raw` is what the engine wrote, or `encode_event` gives. O(size)."""
+    text = _begin(instruments, raw)
+    text.event()
+    return _end(text)
+
+
+def order_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
+    """An order as JSON, from the bytes of an OrderState. O(1)."""
+    text = _begin(instruments, raw)
+    text.order(b"{")
+    return _end(text)
+
+
+def record_text(
+    record: Instrument | KeyRecord | AccountRecord | AssetRecord | BalanceRecord | PositionRecord | Schedule,
+    instruments: Mapping[str, Instrument],
+) -> bytes:
+    """A record as JSON. O(1)."""
+    text = _begin(instruments, encode_plain(record))
+    text.record(SHAPES[type(record)])
+    return b"{" + _end(text)[1:] + b"}"
+
+
+def report_text(origin: str, origin_sequence: int, execution: Execution, instruments: Mapping[str, Instrument]) -> str:
+    """Like `report_bytes`, as a string."""
+    return report_bytes(origin, origin_sequence, execution, instruments).decode()
+
+
+def report_bytes(
+    origin: str, origin_sequence: int, execution: Execution, instruments: Mapping[str, Instrument]
+) -> bytes:
+    """The report of a submission that was executed, as JSON in UTF-8. O(events)."""
+    text = _begin(instruments, b"")
+    text.report(origin, origin_sequence, execution.as_bytes())
+    return _end(text)
+
+
+def write_report(out: BytesWriter, execution: Execution, instruments: Mapping[str, Instrument]) -> None:
+    """Like `report_bytes`, at the end of `out`."""
+    text = _spare()
+    text.begin(out, instruments)
+    text.report(execution.origin, execution.sequence, execution.as_bytes())
+    text.out = text.own_out
+    _SPARE.append(text)

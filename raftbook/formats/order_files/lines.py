@@ -1,0 +1,188 @@
+"""Splits bytes into lines, with bounded memory, and reads the lines as commands."""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import fields_from_json
+from raftbook.formats.json.commands import decided_fields
+from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, decimal_text
+from raftbook.formats.json.repeated_fields import repeated_field
+
+Fields: TypeAlias = Mapping[str, object]
+"""Those of one command."""
+
+MAX_LINE_BYTES: Final = 1 << 16
+"""Far above any command. A longer line counts as one that cannot be read, so that memory stays bounded."""
+
+
+class Line(NamedTuple):
+    """A line of a file that holds one command, as a JSON object. `number` counts from 1.
+
+    `text` is None if the line cannot be read; `fault` then says why.
+    """
+
+    number: int
+    text: bytes | None
+    fault: str = ""
+
+
+def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Line:
+    """`defaults` fill in what the file lacks. Only new orders get the symbol; others are found by their ids."""
+    if fields["op"] != "new":
+        defaults = {name: value for name, value in defaults.items() if name == "account"}
+    return Line(number, msgspec.json.encode({**defaults, **fields}))
+
+
+_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9](?:,[0-9]{3}| [A-Za-z])|[$\\\x80-\xff]")
+"""A comma between digits, or what may be a unit or a currency sign."""
+
+
+def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
+    """The line without the numbers that its file leaves in doubt, such as `1,500`, as far as `decimals` decide them."""
+    if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
+        return line
+    try:
+        fields = fields_from_json(line.text)
+    except InvalidCommandError:
+        return line  # The reader of its command reports this.
+    try:
+        decided = decided_fields(fields, decimals)
+    except InvalidCommandError as error:
+        return Line(line.number, None, str(error))
+    return line._replace(text=msgspec.json.encode(fields | decided)) if decided else line
+
+
+def whole_number(column: str, text: str) -> int:
+    """A size or a price of recorded order flow."""
+    if not (text.isascii() and text.isdigit()) or len(text) > MAX_NUMBER_CHARACTERS or int(text) == 0:
+        raise InvalidCommandError(f"{column} is {text!r}; expected a whole number above zero")
+    return int(text)
+
+
+def price_text(units: str, decimals: int) -> str:
+    """The price of recorded order flow that has this many units of 10**-`decimals`."""
+    return decimal_text(whole_number("price", units), decimals)
+
+
+def _without_repeats(line: Line) -> Line:
+    fault = line.text and repeated_field(line.text)
+    return Line(line.number, None, fault) if fault else line
+
+
+class JsonLines:
+    """One JSON object per line, unchanged. Empty lines are skipped."""
+
+    def take(self, line: Line) -> Sequence[Line]:
+        return (_without_repeats(line),) if line.text is None or line.text.strip() else ()
+
+    def finish(self) -> None:
+        """Raises InvalidCommandError if there was no command at all."""
+
+
+class LineFormat(JsonLines, ABC):
+    """Another form in which each line stands for commands, usually for one."""
+
+    _skipped: str
+    """The note about lines without a command."""
+
+    def __init__(self, notes: list[str], defaults: Mapping[str, str]) -> None:
+        """`notes` gets a sentence about skipped lines. `defaults` are those of `command_line`."""
+        self._notes = notes
+        self._defaults = defaults
+        self._others = 0
+
+    @abstractmethod
+    def _commands(self, text: bytes) -> Sequence[Fields]:
+        """Raises InvalidCommandError if the line cannot be read."""
+
+    def take(self, line: Line) -> Sequence[Line]:
+        if line.text is None or not line.text.strip():
+            return super().take(line)
+        try:
+            commands = self._commands(line.text)
+        except InvalidCommandError as error:
+            return [Line(line.number, None, str(error))]
+        self._others += not commands
+        return [command_line(line.number, fields, self._defaults) for fields in commands]
+
+    def finish(self) -> None:
+        if self._others:
+            self._notes.append(f"{self._skipped}: {self._others}")
+
+
+class LineSplitter:
+    """Splits chunks of bytes into lines. Holds at most one unfinished line."""
+
+    def __init__(self) -> None:
+        self._number = 0
+        self._rest = b""
+        self._is_overlong = False
+
+    def feed(self, chunk: bytes) -> list[Line]:
+        """The lines that `chunk` completes. O(length of the chunk and of the unfinished line)."""
+        *complete, self._rest = (self._rest + chunk).split(b"\n")
+        lines = [self._line(text) for text in complete]
+        if len(self._rest) > MAX_LINE_BYTES:
+            self._rest = b""
+            self._is_overlong = True
+        return lines
+
+    def finish(self) -> list[Line]:
+        """The last line, if no line feed ends it."""
+        rest, self._rest = self._rest, b""
+        return [self._line(rest)] if rest or self._is_overlong else []
+
+    def _line(self, text: bytes) -> Line:
+        self._number += 1
+        is_overlong, self._is_overlong = self._is_overlong or len(text) > MAX_LINE_BYTES, False
+        if is_overlong:
+            return Line(
+                self._number, None, f"the line is longer than {MAX_LINE_BYTES} bytes; write one command per line"
+            )
+        return Line(self._number, text)
+
+
+_TOKENS: Final = re.compile(rb'"(?:[^"\\]|\\.)*"|[{}]', re.DOTALL)
+_BETWEEN: Final = re.compile(rb"[\s,\[\]]*")
+
+
+def objects_of(text: bytes) -> Iterator[Line]:
+    """Every object in `text`, which may have several lines, or in its array; with the number of its line. O(size).
+
+    Raises InvalidCommandError for anything else there, or if the last object is not closed.
+    """
+    depth, start, end, number, counted = 0, 0, 0, 1, 0
+    for token in _TOKENS.finditer(text):
+        mark = token.group()
+        if mark == b"{":
+            if depth == 0:
+                start = token.start()
+                _check_between(text, end, start)
+                number += text.count(b"\n", counted, start)
+                counted = start
+            depth += 1
+        elif mark == b"}":
+            depth -= 1
+            if depth == 0:
+                end = token.end()
+                yield _without_repeats(Line(number, text[start:end]))
+            elif depth < 0:
+                break
+    if depth > 0:
+        raise InvalidCommandError(f"the JSON object that begins in line {number} does not end; the file is incomplete")
+    _check_between(text, end, len(text))
+
+
+def _check_between(text: bytes, start: int, end: int) -> None:
+    match = _BETWEEN.fullmatch(text, start, end)
+    if match is None:
+        number = 1 + text.count(b"\n", 0, start + len(_BETWEEN.match(text, start, end).group()))  # type: ignore[union-attr]
+        raise InvalidCommandError(f"line {number}: expected a JSON object with a command")

@@ -1,0 +1,177 @@
+"""Turns the bytes of a file into commands. The package's docstring lists the formats."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import date
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.fix_log import FixLog, is_fix
+from raftbook.formats.order_files.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
+from raftbook.formats.order_files.market_data import refuse_binary, refuse_by_line, refuse_by_names
+from raftbook.formats.order_files.order_flow import flow_of
+from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
+from raftbook.formats.order_files.tables import Table
+from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
+
+_WHITE_SPACE: Final = b" \t\r\n"
+_FILLED_LINE: Final = re.compile(rb"(\S[^\n]*)(\n?)")
+_ARRAY: Final = re.compile(rb"\[\s*([{\]]|$)")
+_ARRAY_OF_ARRAYS: Final = re.compile(rb"\s*\[\s*\[")
+_fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+
+
+class OrderFileReader:
+    """Takes chunks of bytes as they come, and returns the commands that are complete.
+
+    JSON lines, FIX and recorded flow are read line by line; an array or a table is read at its end. Both methods raise
+    InvalidCommandError if the file as a whole has none of these formats. A single line that cannot be read is a Line
+    with a fault.
+    """
+
+    def __init__(
+        self,
+        defaults: Mapping[str, str] | None = None,
+        *,
+        is_live: bool = False,
+        sheet: str | None = None,
+        today: date | None = None,
+    ) -> None:
+        """`defaults`: fields that the file may not hold, such as the symbol of recorded order flow.
+
+        `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
+        JSON, and empty input is no error.
+
+        `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table get a warning.
+        """
+        self.notes: list[str] = []
+        """Sentences about what was skipped or is in doubt; complete after `finish`."""
+        self._defaults = defaults or {}
+        self._is_live = is_live
+        self._sheet = sheet
+        self._today = today
+        self._unpacker = Unpacker()
+        self._splitter = LineSplitter()
+        self._begun = b""
+        """What came before the format was known."""
+        self._whole: list[bytes] | None = None
+        """The text of a format that is read at its end."""
+        self._format: JsonLines | None = None
+
+    def feed(self, chunk: bytes) -> list[Line]:
+        return self._take(self._unpacker.feed(chunk))
+
+    def finish(self) -> list[Line]:
+        lines = self._take(self._unpacker.feed(b"", is_last=True))
+        if self._format is None and self._whole is None:
+            if not self._begun.strip(_WHITE_SPACE):
+                if self._is_live:
+                    return []
+                raise InvalidCommandError("the file is empty; it has no orders")
+            lines += self._begin(is_all=True)
+        if self._whole is not None:
+            return self._read_whole(b"".join(self._whole))
+        assert self._format is not None
+        lines += [taken for line in self._splitter.finish() for taken in self._format.take(line)]
+        self._format.finish()
+        return lines
+
+    def _take(self, text: bytes) -> list[Line]:
+        if self._whole is not None:
+            self._whole.append(text)
+            return []
+        if self._format is not None:
+            return [taken for line in self._splitter.feed(text) for taken in self._format.take(line)]
+        self._begun += text
+        return self._begin()
+
+    def _begin(self, *, is_all: bool = False) -> list[Line]:
+        """Reads what has come, as soon as a line shows the format. Lines before that one may be titles."""
+        refuse_binary(self._begun)
+        if may_be_workbook(self._begun):
+            self._whole = []
+        elif not self._recognise(is_all):
+            return []
+        elif self._sheet is not None:
+            raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
+        text, self._begun = self._begun, b""
+        return self._take(text)
+
+    def _recognise(self, is_all: bool) -> bool:
+        """Chooses the format. Returns False if that needs more lines."""
+        found = list(islice(_FILLED_LINE.finditer(self._begun), MOST_ROWS_BEFORE_NAMES))
+        # A line that is too long for a command need not be whole, so that memory stays bounded.
+        lines = [line[1].rstrip() for line in found if line[2] or is_all or len(line[1]) > MAX_LINE_BYTES]
+        if lines and self._begins_document(lines[0]):
+            self._whole = []
+            return True
+        for place, line in enumerate(lines):
+            if line.startswith(b"{"):
+                _refuse_market_data(line)
+                self._format = JsonLines()
+            elif is_fix(line):
+                self._format = FixLog(self.notes, self._defaults)
+            elif place == 0:
+                self._format = flow_of(line, self.notes, self._defaults)
+            if self._format is None and names_columns(line[:MAX_LINE_BYTES]):
+                self._whole = []
+            if self._format is not None or self._whole is not None:
+                return True
+        if not (is_all or len(lines) == MOST_ROWS_BEFORE_NAMES or any(len(line[1]) > MAX_LINE_BYTES for line in found)):
+            return False
+        for line in lines:
+            refuse_by_line(line[:MAX_LINE_BYTES])
+        if self._is_live:
+            self._format = JsonLines()
+        else:
+            self._whole = []
+        return True
+
+    def _begins_document(self, first: bytes) -> bool:
+        """Whether this is the beginning of JSON over several lines, or of an array."""
+        if not first.startswith(b"{"):
+            return _ARRAY.match(first) is not None and not (self._is_live and first == b"[]")
+        # On a pipe, a line that merely breaks off is answered at once.
+        return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
+
+    def _read_whole(self, text: bytes) -> list[Line]:
+        if _ARRAY_OF_ARRAYS.match(text):
+            refuse_by_line(text[:MAX_LINE_BYTES])
+        first = text.lstrip(_WHITE_SPACE).partition(b"\n")[0]
+        if first.startswith(b"{") or _ARRAY.match(first):
+            lines = list(objects_of(text))
+            if lines:
+                _refuse_market_data(lines[0].text or b"")
+            else:
+                self.notes.append("the array is empty; it has no orders")
+            return lines
+        if may_be_workbook(text):
+            from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
+
+            sheet = sheet_of_workbook(text, self.notes, self._sheet)
+        else:
+            sheet = sheet_of_text(text)
+        return list(Table(sheet, self.notes, self._defaults, self._today).lines())
+
+
+def _refuse_market_data(first_object: bytes) -> None:
+    try:
+        fields = _fields_decoder.decode(first_object)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return  # The reader of its command reports this.
+    if "op" not in fields:
+        refuse_by_names(fields)
+
+
+def _is_whole_object(line: bytes) -> bool:
+    """Whether this line is meant to be a command by itself, well-formed or not."""
+    try:
+        msgspec.json.decode(line)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return line.rstrip(_WHITE_SPACE).endswith(b"}")
+    return True

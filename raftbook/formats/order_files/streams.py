@@ -1,0 +1,33 @@
+"""From an open stream to lines, and from a line to a command."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from io import BufferedReader
+from typing import Final
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import Admit, command_from_json
+from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.order_files.lines import Line
+from raftbook.formats.order_files.reader import OrderFileReader
+from raftbook.vocabulary.commands import Command
+
+CHUNK_BYTES: Final = 1 << 16
+
+
+def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[list[Line]]:
+    """Yields the commands that each chunk completes, as soon as it arrives.
+
+    Raises InvalidCommandError if the input as a whole has no orders.
+    """
+    while chunk := stream.read1(CHUNK_BYTES):
+        yield reader.feed(chunk)
+    yield reader.finish()
+
+
+def command_of(line: Line, name_it: Callable[[], str], admit: Admit, decimals: Decimals | None = None) -> Command:
+    """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
+    if line.text is None:
+        raise InvalidCommandError(line.fault)
+    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit, decimals=decimals)

@@ -1,0 +1,367 @@
+"""Tables with a row of column names: baskets from a broker, a spreadsheet saved as CSV, or copied with tabs.
+
+Columns may stand in any order and under any name that spellings.py knows. An unknown column with values is refused,
+because it could change what the order means.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from datetime import date
+from itertools import takewhile
+from typing import Final
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.formats.json.typed.spellings import INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
+from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, shown_mark, split_units
+from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure
+from raftbook.formats.order_files.lines import Line, command_line
+from raftbook.formats.order_files.market_data import advice_on_prices, refuse_by_names
+from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old
+from raftbook.formats.order_files.rows import (
+    ERROR_TEXT,
+    Row,
+    Sheet,
+    cell_name,
+    error_fault,
+    lines_named,
+    plain_name,
+    skipped,
+)
+from raftbook.formats.order_files.split_numbers import SplitNumbers
+
+_STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visiblequantity", "notional", "status"})
+"""Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""
+_TIMES: Final = frozenset({"date", "time", "datetime"})
+_PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
+_WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
+"""Columns that match no field of a command. They are skipped."""
+_OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
+_TOTALS: Final = ("total", "sum", "subtotal", "grand total")
+_LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
+"""What programs write for a missing value, and for a long number that they have rounded."""
+
+
+class Table:
+    """Turns the rows below the column names into commands.
+
+    It reads the rows twice: first to find out how numbers are written, then for the orders.
+    """
+
+    def __init__(self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str], today: date | None = None) -> None:
+        """`defaults` are fields that no column gives. `notes` gets a sentence for what is skipped or in doubt.
+
+        Raises InvalidCommandError if the table as a whole has no orders.
+        """
+        self._sheet = sheet
+        self._notes = notes
+        self._defaults = defaults
+        self._today = today
+        self._warnings: dict[str, tuple[str, list[int]]] = {}
+        """A kind of doubt -> the sentence about its first line, and all its lines."""
+        self._names_at, self._names = self._find_names()
+        self._columns = self._find_columns()
+        self._units = self._find_units()
+        self._sides = [place for place, field in self._columns.items() if field in ("side", "op")]
+        self._is_list_of_orders = _STATE_OF_ORDER.issubset(map(plain_name, self._names))
+        self._statuses = self._places("status")
+        self._times = self._places(*_TIMES)
+        self._filled = self._places("filledquantity")
+        self._currencies = self._places("currency")
+        numbers = [place for place, field in self._columns.items() if field in NUMBERS]
+        self._splits = SplitNumbers(len(self._names), numbers, self._places(*_PROSE))
+        self._marks = self._survey()
+        self._marks_of_file = frozenset[str]().union(*self._marks.values())
+        self._skip_labels()
+
+    def lines(self) -> Iterator[Line]:
+        for row in self._orders():
+            try:
+                fields = self._fields(row)
+            except InvalidCommandError as error:
+                yield Line(row.number, None, str(error))
+            else:
+                if fields["op"] == "new":
+                    self._warn_of_order(row, str(fields.get("account", "")))
+                    fields.pop("order_id", None)  # The exchange gives each order a number of its own.
+                    if self._is_list_of_orders:
+                        self._drop_results(row, fields)
+                yield command_line(row.number, fields, self._defaults)
+        self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
+
+    def _drop_results(self, row: Row, fields: dict[str, object]) -> None:
+        """`raftbook orders -o csv` also shows values that the exchange has worked out. They cannot be entered."""
+        if fields.get("time_in_force") == "day":
+            fields.pop("expire_time", None)
+        if fields.get("order_type") == "stop" and fields.get("side") == "buy" and fields.pop("price", None):
+            sentence = "the price is left out, since the exchange sets that of a stop that buys"
+            self._warn(row, "stop", f"{sentence}; to set it yourself, use the type stop_limit")
+
+    def _places(self, *plain_names: str) -> list[int]:
+        return [place for place, name in enumerate(self._names) if plain_name(name) in plain_names]
+
+    def _warn(self, row: Row, kind: str, sentence: str) -> None:
+        _, numbers = self._warnings.setdefault(kind, (sentence, []))
+        if row.number not in numbers[-1:]:
+            numbers.append(row.number)
+
+    def _warn_of_order(self, row: Row, account: str) -> None:
+        """Notes what may be meant, but is often a mistake."""
+        if not account and "account" in self._columns.values():
+            default = self._defaults.get("account", DEFAULT_ACCOUNT)
+            self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
+        if _LOST_NAME.fullmatch(account):
+            self._warn(row, "account", f"the account {account!r} looks like a lost value, but is taken as a name")
+        if self._times and (old := self._old_date(row)):
+            self._warn(row, "date", f"{old!r} is in the past, but each row is a new order, even if it records a trade")
+        for status in map(row.cell, self._statuses):
+            if not WAITING.fullmatch(plain_name(status)):
+                self._warn(row, "status", f"the status is {status!r}, but the row is a new order for its full quantity")
+        if any(row.cell(place).strip("0.,") for place in self._filled):
+            self._warn(row, "filled", "a part was filled before, but the row is a new order for its full quantity")
+
+    def _old_date(self, row: Row) -> str:
+        return next((text for text in map(row.cell, self._times) if self._today and is_old(text, self._today)), "")
+
+    def _ended_status(self, row: Row) -> str:
+        """Empty unless the row would enter an order that has ended. In a cancel, `Cancelled` may be the aim."""
+        status = next((text for text in map(row.cell, self._statuses) if ENDED.fullmatch(plain_name(text))), "")
+        ops = (value_of("op", row.cell(place)) for place, field in self._columns.items() if field == "op")
+        return status if status and all(op in ("", "new") for op in ops) else ""
+
+    def _orders(self) -> Iterator[Row]:
+        return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
+
+    def _why_skipped(self, row: Row) -> str:
+        """Empty if the row is meant as an order."""
+        if self._is_total(row):
+            return "a total"
+        return "no values of an order" if (row.merged or row.faults) and self._is_blank(row) else ""
+
+    def _is_blank(self, row: Row) -> bool:
+        """The lower part of merged cells is no second order. Nor is a row with failed lookups and no side."""
+        own = self._columns.keys() - row.merged
+        return not any(row.cell(place) or (place in row.faults and place in self._sides) for place in own)
+
+    def _is_total(self, row: Row) -> bool:
+        """A row with a side is an order, even if its symbol is SUM."""
+        first = next((cell for cell in row.cells if cell), "")
+        is_named = first.casefold().rstrip(":") in _TOTALS
+        return is_named and all(row.cell(place) in ("", first) for place in self._sides)
+
+    def _find_names(self) -> tuple[int, list[str]]:
+        names = self._sheet.names()
+        if names is None:
+            raise InvalidCommandError(
+                "there is no row with the column names; a table of orders begins with a line such as "
+                "symbol,side,quantity,price"
+            )
+        before = takewhile(lambda row: row.number < names.number, self._sheet.rows())
+        self._notes += skipped([row.number for row in before], "before the column names")
+        return names.number, names.cells
+
+    def _find_columns(self) -> dict[int, str]:
+        """Which column holds which field."""
+        refuse_by_names(self._names)
+        columns: dict[int, str] = {}
+        for place, name in enumerate(self._names):
+            if plain_name(name) == "logindex":
+                raise InvalidCommandError(
+                    f"column {name!r} belongs to reports or to an order book, not to orders; `raftbook orders -o csv` "
+                    "writes orders that can be submitted"
+                )
+            field, _ = column_named(name)
+            if field in columns.values():
+                raise InvalidCommandError(f"two columns hold the {field}, the second is {name!r}; delete one of them")
+            if field is not None:
+                columns[place] = field
+        return columns
+
+    def _find_units(self) -> dict[int, str]:
+        """The units in the names of the columns. Each number gets that of its column, and the instrument checks it."""
+        units = {place: unit for place in self._columns if (unit := column_named(self._names[place])[1])}
+        for place, unit in units.items():
+            name = self._names[place]
+            if is_money_as_quantity(self._columns[place], unit):
+                raise InvalidCommandError(
+                    f"column {name!r} holds money, not a quantity; to buy for these amounts, name the column spend"
+                )
+            if split_units(f"1 {unit}")[0] != (unit,):
+                raise InvalidCommandError(
+                    f"column {name!r} has an unknown unit; give its numbers in the instrument's units, and remove "
+                    "the unit from its name"
+                )
+        return units
+
+    def _units_of(self, row: Row, place: int) -> list[str]:
+        """What the name of its column, and a column `Currency`, say about a number."""
+        units = [self._units[place]] if place in self._units else []
+        if self._currencies and self._columns[place].endswith(("price", "spend", "proceeds")):
+            units += filter(is_currency, map(row.cell, self._currencies))
+        return units
+
+    def _check_measures(self, row: Row, fields: dict[str, object]) -> None:
+        """Most instruments do not say what they measure. The numbers of one order must at least agree."""
+        units = [unit for field in NUMBERS.intersection(fields) for unit in str(fields[field]).split()[1:]]
+        measures = sorted({measure for unit in units if is_measure(measure := unit.rpartition("/")[2])})
+        if not all(are_alike(measures[0], other) for other in measures[1:]):
+            raise InvalidCommandError(
+                f"the row has numbers in {' and in '.join(measures)}, and raftbook converts no units; give all of "
+                "them in the instrument's unit"
+            )
+        if len({measure.lower() for measure in measures}) > 1:
+            self._warn(row, "measures", f"{' and '.join(measures)} are taken as the same unit")
+
+    def _survey(self) -> dict[str, frozenset[str]]:
+        """Reads all rows once, to find columns without a meaning, totals, and the decimal marks of the numbers."""
+        marks: dict[str, set[str]] = {field: set() for field in self._columns.values() if field in NUMBERS}
+        others = {place: name for place, name in enumerate(self._names) if place not in self._columns}
+        unknown: list[str] = []
+        left_out: dict[str, list[int]] = {}
+        count = 0
+        for row in self._sheet.rows():
+            if row.number <= self._names_at:
+                continue
+            if why := self._why_skipped(row):
+                left_out.setdefault(why, []).append(row.number)
+                continue
+            count += 1
+            if row.text:
+                self._splits.learn(row)
+            for place, field in self._columns.items():
+                # A number of a workbook does not show how its author writes numbers.
+                if field in marks and place not in row.numbers:
+                    marks[field].add(shown_mark(row.cell(place)))
+            for place in [place for place in others if row.cell(place) or place in row.faults]:
+                name = others.pop(place)
+                if plain_name(name) in _WITHOUT_MEANING:
+                    self._notes.append(f"column {name!r} skipped: a command has no such field")
+                elif plain_name(name) in _OF_LISTS:
+                    raise InvalidCommandError(
+                        f"line {row.number} is an order of a list (column {name!r}), and a table cannot link orders; "
+                        "remove such rows, and write each list as JSON"
+                    )
+                elif COLUMNS_OF_RECORDS.fullmatch(plain_name(name)):
+                    raise _refusal_of_records(f"it has the column {name!r}", self._names)
+                else:
+                    unknown.append(repr(name) if name else f"without a name (cell {cell_name(place, row.number)})")
+        if unknown:
+            self._refuse_records()
+            raise InvalidCommandError(
+                f"unknown {'column' if len(unknown) == 1 else 'columns'} {', '.join(unknown)}; if the rows are "
+                "orders, use names such as symbol,side,quantity,price,account,time_in_force, and delete the columns "
+                "that are not needed"
+            )
+        if not count:
+            raise InvalidCommandError("; ".join(["the file has column names, but no orders", *self._notes]))
+        self._notes += [note for why, numbers in left_out.items() for note in skipped(numbers, why)]
+        return {field: frozenset(of_column - {""}) for field, of_column in marks.items()}
+
+    def _refuse_records(self) -> None:
+        """Advice on columns would turn a record of the past into new orders."""
+        for row in self._orders():
+            if sign := self._ended_status(row) or self._old_date(row):
+                evidence = f"line {row.number} has {sign!r}, and some columns are not those of orders"
+                raise _refusal_of_records(evidence, self._names)
+
+    def _skip_labels(self) -> None:
+        """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
+        names = [plain_name(name) for name in self._names]
+        if "orderref" in names and "op" not in self._columns.values():
+            place = names.index("orderref")
+            labels = [label for row in self._orders() if (label := row.cell(place))]
+            if labels and ("baskettag" in names or len(set(labels)) < len(labels)):
+                del self._columns[place]
+                self._notes.append(f"column {self._names[place]!r} skipped: it holds labels, not ids of orders")
+
+    def _fields(self, row: Row) -> dict[str, object]:
+        if any(row.cells[len(self._names) :]):
+            raise InvalidCommandError(
+                f"the row has more cells than the {len(self._names)} column names; put a value in quotes if it "
+                f"contains {self._sheet.delimiter!r}"
+            )
+        if self._statuses and (status := self._ended_status(row)):
+            raise InvalidCommandError(f"the status is {status!r}, so this order has ended; remove the row")
+        if row.text and (split := self._splits.of(row)):
+            advice = "put each number in quotes, or write it without a comma"
+            if split.is_likely:
+                raise InvalidCommandError(f"{split.text} can be one number or two cells; {advice}")
+            self._warn(row, "split", f"{split.text} is read as two cells, but may be one number; {advice}")
+        fields: dict[str, object] = {"op": "new"}
+        has_units = False
+        for place, field in self._columns.items():
+            if fault := _fault(row, place, field):
+                where = f"cell {cell_name(place, row.number)} (column {self._names[place]!r})"
+                raise InvalidCommandError(f"{where} {fault}", field)
+            if text := row.cell(place):
+                fields[field] = self._number(row, place) if field in NUMBERS else _typed(field, value_of(field, text))
+                if (units := self._units_of(row, place)) and is_number(text):
+                    fields[field] = " ".join([str(fields[field]), *units])
+                has_units = has_units or (field in NUMBERS and " " in str(fields[field]))
+        if has_units:
+            self._check_measures(row, fields)
+        return fields
+
+    def _number(self, row: Row, place: int) -> str:
+        """The number as far as the file decides it. The column counts first, then the other columns."""
+        field, text = self._columns[place], row.cell(place)
+        doubt = doubt_about(text)
+        if not doubt:
+            return value_of(field, text)
+        own, delimiter = self._marks[field], self._sheet.delimiter
+        marks = own or self._marks_of_file
+        mark = next(iter(marks)) if len(marks) == 1 else ""
+        if self._is_list_of_orders and delimiter == "," and "," not in marks:
+            return value_of(field, text, ".")  # raftbook wrote it.
+        if mark and own:
+            return value_of(field, text, mark)
+        if mark == "." and split_units(text)[1].endswith(".000"):
+            mark = ""  # Every instrument would accept 1 where 1000 was meant, so other columns are not enough.
+        # The instrument's decimals can only choose thousands. That is too bold where decimals are the usual reading:
+        # after a point, and after a comma in a file with semicolons or before a unit.
+        is_usually_decimal = "." in text or delimiter == ";" or not text.removesuffix(")")[-1].isdecimal()
+        if not mark and (is_usually_decimal or marks):
+            raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
+        if mark == "." and "," in text and is_usually_decimal:
+            mark = ""  # The other columns speak against the usual reading, so the instrument's decimals must agree.
+        is_thousands = (mark or ".") not in text
+        if is_thousands and not field.endswith("quantity") and not _is_plainly_thousands(text, delimiter):
+            taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")
+            self._warn(row, field, f"column {self._names[place]!r}: {doubt}; as it stands, {taken}")
+        return value_of(field, text, mark)
+
+
+def _is_plainly_thousands(text: str, delimiter: str) -> bool:
+    """Those who put commas between cells, or a dollar sign before a number, also put commas between thousands."""
+    return "," in text and text[-1].isdecimal() and (delimiter == "," or text.startswith(("$", "£", "¥")))
+
+
+def _refusal_of_records(evidence: str, names: list[str]) -> InvalidCommandError:
+    return InvalidCommandError(
+        f"this file looks like a record of trades or of past orders ({evidence}); such a record cannot be entered"
+        + advice_on_prices(names)
+    )
+
+
+def _fault(row: Row, place: int, field: str) -> str | None:
+    written = row.cells[place] if place < len(row.cells) else ""
+    if place in row.shown and field in ("account", "symbol"):
+        return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
+    return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
+
+
+def _typed(field: str, text: str) -> object:
+    """The value as JSON has it: some fields are numbers, true or false. Raises InvalidCommandError."""
+    if field == "post_only":
+        return {"true": True, "false": False}.get(text.casefold(), text)
+    if field in INTEGERS and text.isdecimal():
+        return int(text)
+    if field != "expire_time":
+        return text
+    try:
+        return parse_time(text)
+    except ValueError as error:
+        raise InvalidCommandError(f"{field}: {error}", field) from error

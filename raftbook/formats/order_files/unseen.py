@@ -1,0 +1,334 @@
+"""Finds what calamine does not tell of a sheet: hidden rows, cells without their value, merged cells, and formats.
+
+Each kind of workbook has one function for that, and one for the name of its active sheet. expat limits the growth of
+XML entities, and ElementTree loads no external ones.
+"""
+
+# ruff: noqa: S314
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Iterator
+from io import BytesIO, StringIO
+from itertools import product
+from typing import IO, TYPE_CHECKING, Final, TypeAlias
+from xml.etree.ElementTree import Element, fromstring, iterparse
+from zipfile import ZipFile
+
+from raftbook.formats.order_files.rows import ERROR_TEXT, error_fault, place_of
+
+if TYPE_CHECKING:
+    from xlrd import Book
+    from xlrd.sheet import Sheet
+
+Range: TypeAlias = tuple[tuple[int, int], tuple[int, int]]
+"""The first and the last of some cells, each as row and place from 0."""
+
+_NO_RESULT: Final = "holds a formula without a result; recalculate the workbook in a spreadsheet program and save it"
+_TRUE: Final = ("1", "true")
+_ERRORS: Final = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#NAME?", 36: "#NUM!", 42: "#N/A"}
+"""By their codes in .xls and .xlsb."""
+_FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\.|[-0 ])*')
+"""A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
+_MOST_REPEATS: Final = 1024
+"""In .ods, a few bytes can repeat an error a billion times. Later rows and places are not noted."""
+
+
+class Unseen:
+    """Rows count from 1, and places in a row from 0. `merged` is filled only where calamine lacks it."""
+
+    def __init__(self) -> None:
+        self.hidden_rows: list[range] = []
+        self.faults: dict[int, dict[int, str]] = {}
+        self.merged: list[Range] = []
+        self.without_height: set[int] = set()
+        """Rows that claim a height of their own, and give none. openpyxl writes a height of 0 so."""
+        self.formats: dict[int, dict[int, str]] = {}
+
+    def add_format(self, number: int, place: int, code: str) -> None:
+        if code and _FORMAT_OF_NAMES.fullmatch(code):
+            self.formats.setdefault(number, {})[place] = code
+
+    def hide(self, number: int, count: int = 1) -> None:
+        self.hidden_rows.append(range(number, number + count))
+
+    def add_fault(self, number: int, place: int, fault: str) -> None:
+        self.faults.setdefault(number, {})[place] = fault
+
+    def add_error(self, number: int, place: int, code: int) -> None:
+        self.add_fault(number, place, error_fault(_ERRORS.get(code, f"number {code}")))
+
+
+class Package:
+    """The parts of a zipped workbook. Some programs write their names in another case, or with backslashes."""
+
+    def __init__(self, archive: ZipFile) -> None:
+        self._archive = archive
+        self._names = {_part_name(name): name for name in archive.namelist()}
+
+    def open(self, name: str) -> IO[bytes]:
+        return self._archive.open(self._names[name])
+
+    def read(self, name: str) -> bytes:
+        with self.open(name) as file:
+            return file.read()
+
+    def workbook(self) -> str:
+        """The name of the part that lists the sheets. Empty if the archive is no workbook."""
+        if "content.xml" in self._names:
+            return "content.xml"
+        links = self._links("") if "_rels/.rels" in self._names else []
+        named = [name for link, name in links if link.get("Type", "").endswith("/officeDocument")]
+        return next((name for name in (*named, "xl/workbook.xml", "xl/workbook.bin") if name in self._names), "")
+
+    def styles(self) -> bytes:
+        """Empty if the workbook has none."""
+        names = [name for link, name in self._links(self.workbook()) if link.get("Type", "").endswith("/styles")]
+        return self.read(names[0]) if names and self.has(names[0]) else b""
+
+    def has(self, name: str) -> bool:
+        return name in self._names
+
+    def open_sheet(self, link_id: str) -> IO[bytes]:
+        return self.open({link.get("Id"): name for link, name in self._links(self.workbook())}[link_id])
+
+    def _links(self, part: str) -> list[tuple[Element, str]]:
+        """The links of a part, and the names of the parts to which they lead."""
+        folder, _, name = part.rpartition("/")
+        links = fromstring(self.read(_part_name(f"_rels/{name}.rels", folder)))
+        return [(link, _part_name(link.get("Target", ""), folder)) for link in links]
+
+
+def _part_name(path: str, folder: str = "") -> str:
+    steps: list[str] = []
+    for step in re.split(r"[/\\]", path if path.startswith("/") else f"{folder}/{path}"):
+        steps = steps[:-1] if step == ".." else steps if step in ("", ".") else [*steps, step]
+    return "/".join(steps).lower()
+
+
+def _local(name: str) -> str:
+    return name.rpartition("}")[2]
+
+
+def _attributes(element: Element) -> dict[str, str]:
+    return {_local(name): value for name, value in element.attrib.items()}
+
+
+def active_in_xlsx(package: Package) -> str:
+    book = fromstring(package.read(package.workbook()))
+    view = book.find(".//{*}workbookView")
+    names = dict(enumerate(sheet.get("name", "") for sheet in book.iterfind(".//{*}sheet")))
+    return names.get(0 if view is None else int(view.get("activeTab", 0)), "")
+
+
+def _formats_of_xlsx(styles: bytes) -> dict[str, str]:
+    """By the number of the style."""
+    root = fromstring(styles or b"<none/>")
+    codes = {one.get("numFmtId"): one.get("formatCode", "") for one in root.iterfind("{*}numFmts/{*}numFmt")}
+    return {str(at): codes.get(one.get("numFmtId"), "") for at, one in enumerate(root.iterfind("{*}cellXfs/{*}xf"))}
+
+
+def in_xlsx(package: Package, sheet_name: str) -> Unseen:
+    book = fromstring(package.read(package.workbook()))
+    # XlsxWriter gives each formula the result 0, and asks the program that opens the file to calculate it.
+    is_uncalculated = any(one.get("fullCalcOnLoad") in _TRUE for one in book.iterfind("{*}calcPr"))
+    no_results = ("", "0") if is_uncalculated else ("",)
+    formats = _formats_of_xlsx(package.styles())
+    sheets = map(_attributes, book.iterfind(".//{*}sheet"))
+    link = {sheet["name"]: sheet for sheet in sheets}[sheet_name]["id"]
+    unseen, number = Unseen(), 0
+    with package.open_sheet(link) as file:
+        for _, row in iterparse(file):
+            if _local(row.tag) != "row":
+                continue
+            number, place = int(row.get("r", number + 1)), -1
+            if row.get("hidden") in _TRUE or float(row.get("ht") or 1) < 1:
+                unseen.hide(number)
+            elif row.get("customHeight") in _TRUE and not row.get("ht"):
+                unseen.without_height.add(number)
+            for cell in row.iterfind("{*}c"):
+                place = place_of(cell.attrib["r"]) if "r" in cell.attrib else place + 1
+                kind, value = cell.get("t"), cell.findtext("{*}v", "")
+                unseen.add_format(number, place, formats.get(cell.get("s", "0"), ""))
+                if kind == "e":
+                    unseen.add_fault(number, place, error_fault(value))
+                elif value in no_results and kind not in ("str", "inlineStr") and cell.find("{*}f") is not None:
+                    unseen.add_fault(number, place, _NO_RESULT)
+            row.clear()
+    return unseen
+
+
+def active_in_ods(package: Package) -> str:
+    settings = fromstring(package.read("settings.xml") if package.has("settings.xml") else b"<none/>")
+    items = settings.iterfind(".//{*}config-item")
+    return next((item.text or "" for item in items if _attributes(item).get("name") == "ActiveTable"), "")
+
+
+def in_ods(package: Package, sheet_name: str) -> Unseen:
+    unseen, number = Unseen(), 1
+    tables: list[str | None] = []  # A cell may hold a table of its own.
+    with package.open("content.xml") as file:
+        for event, element in iterparse(file, ("start", "end")):
+            tag = _local(element.tag)
+            if tag == "table" and event == "start":
+                tables.append(_attributes(element).get("name"))
+            elif tag == "table":
+                tables.pop()
+            elif tag == "table-row" and event == "end":
+                if tables == [sheet_name]:
+                    number += _read_ods_row(element, number, unseen)
+                element.clear()
+    return unseen
+
+
+def _read_ods_row(row: Element, number: int, unseen: Unseen) -> int:
+    """Returns for how many equal rows it stands."""
+    of_row = _attributes(row)
+    count, place = int(of_row.get("number-rows-repeated", 1)), 0
+    if of_row.get("visibility", "visible") != "visible":
+        unseen.hide(number, count)
+    for cell in row:
+        of_cell = _attributes(cell)
+        width = int(of_cell.get("number-columns-repeated", 1))
+        places = range(place, min(place + width, _MOST_REPEATS))
+        if fault := _fault_of_ods_cell(cell):
+            for below in range(number, number + min(count, _MOST_REPEATS)):
+                unseen.faults.setdefault(below, {}).update(dict.fromkeys(places, fault))
+        if (shown := cell.findtext("{*}p", "")).startswith("0") and shown.isdecimal():
+            for below, at in product(range(number, number + min(count, _MOST_REPEATS)), places):
+                unseen.add_format(below, at, "0" * len(shown))
+        if (spanned := int(of_cell.get("number-rows-spanned", 1))) > 1:
+            unseen.merged += [((number - 1, at), (number + spanned - 2, at)) for at in places]
+        place += width
+    return count
+
+
+def _fault_of_ods_cell(cell: Element) -> str:
+    """LibreOffice gives an error a second type. OpenOffice gives it the number 0, and only the text shows it."""
+    kinds = [value for name, value in cell.attrib.items() if _local(name) == "value-type"]
+    is_formula, paragraph = "formula" in _attributes(cell), cell.find("{*}p")
+    text = "" if paragraph is None else "".join(paragraph.itertext())
+    if "error" in kinds or (is_formula and ERROR_TEXT.fullmatch(text)):
+        return error_fault(text)
+    return _NO_RESULT if is_formula and not kinds and paragraph is None else ""
+
+
+def _xls(data: bytes, sheet_name: str | None = None) -> tuple[Book, list[Sheet]]:
+    """The workbook and the sheet with this name, or all its sheets."""
+    import xlrd  # noqa: PLC0415 (only this format needs it)
+
+    try:
+        book = xlrd.open_workbook(
+            file_contents=data,
+            logfile=StringIO(),
+            formatting_info=True,
+            on_demand=True,
+            ragged_rows=True,
+            ignore_workbook_corruption=True,
+        )
+        return book, book.sheets() if sheet_name is None else [book.sheet_by_name(sheet_name)]
+    except Exception as error:  # A damaged file makes xlrd raise errors of many kinds.
+        raise ValueError(str(error) or type(error).__name__) from error
+
+
+def active_in_xls(data: bytes) -> str:
+    _, sheets = _xls(data)
+    return next((str(sheet.name) for sheet in sheets if sheet.sheet_visible), "")  # xlrd's word for active.
+
+
+def in_xls(data: bytes, sheet_name: str) -> Unseen:
+    import xlrd  # noqa: PLC0415 (only this format needs it)
+
+    unseen = Unseen()
+    book, (sheet,) = _xls(data, sheet_name)
+    codes = {key: one.format_str for key, one in book.format_map.items()}
+    formats = {at: codes.get(style.format_key) for at, style in enumerate(book.xf_list)}
+    for index, row in sheet.rowinfo_map.items():
+        if row.hidden or (row.height_mismatch and not row.height):
+            unseen.hide(index + 1)
+    for index in range(sheet.nrows):
+        for place, kind in enumerate(sheet.row_types(index)):
+            if kind == xlrd.XL_CELL_ERROR:
+                unseen.add_error(index + 1, place, sheet.cell_value(index, place))
+            elif kind == xlrd.XL_CELL_NUMBER:
+                unseen.add_format(index + 1, place, formats.get(sheet.cell_xf_index(index, place)) or "")
+    return unseen
+
+
+# The kinds of records in .xlsb, from [MS-XLSB] 2.3.
+_ROW, _ERROR, _FORMULA_ERROR, _SHEET, _MERGED = 0, 3, 11, 156, 176
+_FORMAT, _STYLE, _BOOK_VIEW, _STYLES_OF_CELLS = 44, 47, 158, 617
+_NUMBERS: Final = (2, 5, 9)
+_HIDDEN: Final = 0x1000
+_OWN_HEIGHT: Final = 0x2000
+_STYLE_BITS: Final = 0xFFFFFF
+_HEAD: Final = re.compile(rb"([\x80-\xff]?[\x00-\x7f])([\x80-\xff]{0,3}[\x00-\x7f])")
+
+
+def _sheets_of_xlsb(package: Package) -> dict[str, str]:
+    """The name of a sheet -> its link."""
+    links = {}
+    for kind, record in _records(package.read(package.workbook())):
+        if kind == _SHEET:
+            texts = BytesIO(record[8:])
+            link = _wide_text(texts)
+            links[_wide_text(texts)] = link
+    return links
+
+
+def active_in_xlsb(package: Package) -> str:
+    views = (record for kind, record in _records(package.read(package.workbook())) if kind == _BOOK_VIEW)
+    active = next((struct.unpack_from("<24xI", view)[0] for view in views), 0)
+    return dict(enumerate(_sheets_of_xlsb(package))).get(active, "")
+
+
+def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
+    """By the number of the style."""
+    codes: dict[bytes, str] = {}
+    formats: dict[int, str] = {}
+    for kind, record in _records(styles):
+        if kind == _FORMAT:
+            codes[record[:2]] = _wide_text(BytesIO(record[2:]))
+        elif kind == _STYLES_OF_CELLS:
+            formats.clear()  # The styles before these are templates.
+        elif kind == _STYLE:
+            formats[len(formats)] = codes.get(record[2:4], "")
+    return formats
+
+
+def in_xlsb(package: Package, sheet_name: str) -> Unseen:
+    formats = _formats_of_xlsb(package.styles())
+    unseen, number = Unseen(), 0
+    with package.open_sheet(_sheets_of_xlsb(package)[sheet_name]) as file:
+        data = file.read()
+    for kind, record in _records(data):
+        if kind == _ROW:
+            index, height, flags = struct.unpack_from("<I4xHH", record)
+            number = index + 1
+            if flags & _HIDDEN or (flags & _OWN_HEIGHT and not height):
+                unseen.hide(number)
+        elif kind in _NUMBERS:
+            place, style = struct.unpack_from("<II", record)
+            unseen.add_format(number, place, formats.get(style & _STYLE_BITS, ""))
+        elif kind in (_ERROR, _FORMULA_ERROR):
+            unseen.add_error(number, *struct.unpack_from("<I4xB", record))
+        elif kind == _MERGED:
+            top, bottom, left, right = struct.unpack_from("<4I", record)
+            unseen.merged.append(((top, left), (bottom, right)))
+    return unseen
+
+
+def _records(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Each begins with its kind and its size, in seven bits a byte."""
+    at = 0
+    while head := _HEAD.match(data, at):
+        kind, size = (sum((byte & 0x7F) << 7 * place for place, byte in enumerate(part)) for part in head.groups())
+        at = head.end() + size
+        yield kind, data[head.end() : at]
+
+
+def _wide_text(stream: BytesIO) -> str:
+    (length,) = struct.unpack("<i", stream.read(4))  # It is -1 if there is no text.
+    return stream.read(2 * max(length, 0)).decode("utf-16-le")

@@ -1,0 +1,199 @@
+"""Finds the sheet with the orders in a workbook. calamine reads the values, and unseen.py the rest."""
+
+from __future__ import annotations
+
+import re
+import struct
+import zlib
+from collections.abc import Callable, Iterator
+from functools import partial
+from io import BytesIO
+from typing import Final, NamedTuple
+from xml.etree.ElementTree import ParseError
+from zipfile import BadZipFile, ZipFile
+
+from python_calamine import CalamineError, CalamineSheet, SheetTypeEnum, SheetVisibleEnum, load_workbook
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.lines import MAX_LINE_BYTES
+from raftbook.formats.order_files.market_data import has_sides, refuse_binary, refuse_by_cells, refuse_by_line
+from raftbook.formats.order_files.rows import Row, Sheet, skipped
+from raftbook.formats.order_files.unpacking import ZIP
+from raftbook.formats.order_files.unseen import (
+    Package,
+    Unseen,
+    active_in_ods,
+    active_in_xls,
+    active_in_xlsb,
+    active_in_xlsx,
+    in_ods,
+    in_xls,
+    in_xlsb,
+    in_xlsx,
+)
+
+_OF_DAMAGE: Final = (CalamineError, BadZipFile, ParseError, zlib.error, struct.error, EOFError, KeyError, ValueError)
+_NO_HEIGHT: Final = "is in a row without a height, which some programs show and others hide; set its height, or hide it"
+_Choice = str | Callable[[dict[str, Sheet]], str] | None
+"""The name of a sheet, or a function that chooses one of the visible sheets."""
+
+
+class _Cells(NamedTuple):
+    """The values of a sheet, loaded once."""
+
+    sheet: CalamineSheet
+    table: list[list[object]]
+
+
+def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None) -> Sheet:
+    """The sheet with this name, or else the first visible one that has the column names of orders.
+
+    Raises InvalidCommandError if there is none, or if the workbook was saved with another sheet of orders open.
+    """
+    try:
+        cells, unseen = _read(data, notes, name)
+    # zipfile raises RuntimeError if a file is encrypted, or packed in an unknown way.
+    except (*_OF_DAMAGE, RuntimeError) as error:
+        raise InvalidCommandError(
+            f"this is not an Excel workbook, or it is damaged ({error}); save the sheet as CSV"
+        ) from error
+    sheet = _sheet(cells, unseen)
+    filled = [row.number for row in sheet.rows()]
+    end = filled[-1] + 1 if filled else 0
+    hidden = {number for rows in unseen.hidden_rows for number in range(rows.start, min(rows.stop, end))}
+    if names := sheet.names():  # They count even if they are hidden.
+        hidden.discard(names.number)
+        if names.number not in unseen.without_height:  # Otherwise the program writes all rows so.
+            for number in unseen.without_height.intersection(range(names.number, len(cells.table) + 1)):
+                for place, value in enumerate(cells.table[number - 1]):
+                    if value != "":
+                        unseen.add_fault(number, place, _NO_HEIGHT)
+    notes += skipped([number for number in filled if number in hidden], "hidden in the workbook")
+    return Sheet(lambda: (row for row in sheet.rows() if row.number not in hidden))
+
+
+def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]:
+    if not data.startswith(ZIP):
+        cells = _choose_sheet(data, notes, name, partial(active_in_xls, data))
+        return cells, in_xls(data, cells.sheet.name)
+    archive = ZipFile(BytesIO(data))
+    package = Package(archive)
+    workbook = package.workbook()
+    if not workbook:
+        raise _refusal_of_archive(archive)
+    if workbook == "content.xml":
+        active_in, unseen_in = active_in_ods, in_ods
+    else:
+        active_in, unseen_in = (active_in_xlsb, in_xlsb) if workbook.endswith(".bin") else (active_in_xlsx, in_xlsx)
+    cells = _choose_sheet(data, notes, name, partial(active_in, package))
+    return cells, unseen_in(package, cells.sheet.name)
+
+
+def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
+    """Raises a better one if the archive holds market data."""
+    names = [name for name in archive.namelist() if not name.endswith("/")]
+    for name in names[:1]:
+        with archive.open(name) as file:
+            line = file.readline(MAX_LINE_BYTES)
+        refuse_binary(line)
+        refuse_by_line(line.strip())
+    return InvalidCommandError("this is a zip archive, not a workbook; if it holds a file of orders, unpack it")
+
+
+def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str]) -> _Cells:
+    book = load_workbook(BytesIO(data))
+    filled: dict[str, _Cells] = {}
+    visible: dict[str, Sheet] = {}
+    for one in book.sheets_metadata:
+        if one.typ == SheetTypeEnum.WorkSheet:
+            loaded = book.get_sheet_by_name(one.name)
+            cells = _Cells(loaded, [list(row) for row in loaded.to_python(skip_empty_area=False)])
+            sheet = _sheet(cells, Unseen())
+            if any(sheet.rows()):
+                filled[one.name] = cells
+                if one.visible == SheetVisibleEnum.Visible:
+                    visible[one.name] = sheet
+    if callable(name):
+        name = name(visible)
+    if not filled:
+        raise InvalidCommandError("the workbook is empty; it has no orders")
+    called = {one: one if one in visible else f"{one} (hidden)" for one in filled}
+    all_sheets = f"the sheets are {', '.join(called.values())}"
+    if name is None:
+        name = _sheet_with_orders(visible, active, all_sheets)
+    elif name not in filled:
+        raise InvalidCommandError(f"the sheet {name!r} is missing or empty; {all_sheets}")
+    del called[name]
+    if called:
+        notes.append(f"sheets skipped: {', '.join(called.values())}; only {name} is read")
+    return filled[name]
+
+
+def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all_sheets: str) -> str:
+    with_orders = [name for name, sheet in visible.items() if _has_orders(sheet)]
+    if not with_orders:
+        for sheet in visible.values():
+            refuse_by_cells((sheet.names() or next(sheet.rows())).cells)
+        raise InvalidCommandError(f"no visible sheet has column names such as symbol,side,quantity,price; {all_sheets}")
+    first, *others = with_orders
+    if others and (opened := active()) in others:
+        raise InvalidCommandError(
+            f"the first sheet with orders is {first!r}, but the workbook was saved with {opened!r} open; choose one "
+            "with --sheet NAME, or hide the other"
+        )
+    return first
+
+
+def _has_orders(sheet: Sheet) -> bool:
+    """A list of positions or prices has symbols and numbers too, but no side."""
+    names = sheet.names()
+    return names is not None and has_sides(names.cells)
+
+
+def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
+    table = cells.table
+    # A cell that is merged over several rows holds its value, or its error, for each of them.
+    borrowed: dict[int, set[int]] = {}
+    for (top, place), (bottom, _) in cells.sheet.merged_cell_ranges or unseen.merged:
+        for below in range(top + 1, min(bottom + 1, len(table))):
+            borrowed.setdefault(below + 1, set()).add(place)
+            if place < len(table[top]):
+                table[below][place] = table[top][place]
+            if fault := unseen.faults.get(top + 1, {}).get(place):
+                unseen.add_fault(below + 1, place, fault)
+
+    def rows() -> Iterator[Row]:
+        for number in range(1, max([len(table), *unseen.faults]) + 1):
+            values = table[number - 1] if number <= len(table) else []
+            faults = unseen.faults.get(number, {})
+            texts = ["" if place in faults else _text(value) for place, value in enumerate(values)]
+            if any(texts) or faults:
+                numbers = frozenset(place for place, value in enumerate(values) if not isinstance(value, str))
+                shown = {
+                    place: text
+                    for place, code in unseen.formats.get(number, {}).items()
+                    if place in numbers and texts[place].isdecimal()
+                    if (text := _formatted(texts[place], code)) != texts[place]
+                }
+                yield Row(number, texts, numbers, faults, frozenset(borrowed.get(number, ())), shown)
+
+    return Sheet(rows)
+
+
+def _formatted(digits: str, code: str) -> str:
+    """42 in the format `"A-"0000` is A-0042."""
+    parts = re.findall(r'"[^"]*"|\\.|.', code)
+    extra = max(len(digits) - parts.count("0"), 0)
+    padded = digits.zfill(parts.count("0"))
+    fillings = iter([padded[: extra + 1], *padded[extra + 1 :]])
+    return "".join(next(fillings) if part == "0" else part.strip('"\\') for part in parts).strip()
+
+
+def _text(value: object) -> str:
+    if isinstance(value, float):
+        if value.is_integer():
+            return str(int(value))
+        text = repr(value)
+        # With a fourth decimal, the point cannot be taken for a mark of thousands.
+        return f"{text}0" if text[-4:-3] == "." else text
+    return str(value).strip()

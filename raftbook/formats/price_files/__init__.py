@@ -1,0 +1,23 @@
+"""Reads recorded prices from the files that people download: candles and trades.
+
+    recording = read_recording(Path("BTCUSDT-1m-2021-05-19.zip"), spool)
+    for seconds, price in recording.points(): ...
+
+The form is recognised by the content, never by the file's name:
+
+| form | |
+|---|---|
+| Binance | klines, trades and aggTrades, with or without column names |
+| freqtrade | candles and trades, as JSON, Feather or Parquet |
+| Tardis, Kraken | trades, and Kraken's OHLCVT |
+| Yahoo, Investing.com, MetaTrader, CryptoDataDownload, Kaggle | candles |
+| any table | a time and open, high, low, close; or a time and a price |
+
+A file may be packed with zip or gzip, or saved by a spreadsheet. It is read as a stream, except for a workbook.
+Odd rows are skipped or mended, and `Recording.notes` counts them.
+"""
+
+from raftbook.formats.price_files.recording import Recording, is_price_file, read_recording
+from raftbook.formats.price_files.symbols import assets_of
+
+__all__ = ["Recording", "assets_of", "is_price_file", "read_recording"]

@@ -1,0 +1,73 @@
+"""Checks candles one after the other, and skips or mends the odd ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import islice
+from math import inf
+from typing import Final
+
+from raftbook.formats.price_files.batches import Batch
+from raftbook.formats.price_files.blemishes import Blemish, Blemishes
+
+_NEAR: Final = 1.05
+"""Two sources of one price differ by less than this factor."""
+_REMEMBERED: Final = 1024
+"""A candle that comes again is recognised among at least so many before it."""
+
+
+class Candles:
+    """The candles of one file."""
+
+    def __init__(self, blemishes: Blemishes) -> None:
+        self._blemishes = blemishes
+        self._recent: dict[float, Sequence[float]] = {}
+        """The prices of the latest candles as the file has them, by time."""
+
+    def sound(
+        self, batch: Batch, columns: list[list[float]], direction: int, time_at: Callable[[int], str]
+    ) -> list[list[float]]:
+        """The columns of times and prices, with only the candles to play. `time_at` shows the time of a row.
+
+        Raises FaultError if the rows are not sorted, or are those of several markets.
+        """
+        recent, direction = self._recent, direction or 1
+        latest = next(reversed(recent), -direction * inf)
+        kept = []
+        for index, candle in enumerate(zip(*columns, strict=True)):
+            time, first, high, low, last = candle
+            prices = candle[1:]
+            if (time - latest) * direction <= 0:
+                self._skip_repeat(batch, index, time_at(index), prices, recent.get(time))
+                continue
+            if not (low <= first <= high and low <= last <= high):
+                if not self._may_widen(batch, index, prices):
+                    continue
+                candle = (time, first, max(prices), min(prices), last)  # noqa: PLW2901 (it is mended)
+            recent[time], latest = prices, time
+            kept.append(candle)
+        self._recent = dict(islice(recent.items(), max(len(recent) - _REMEMBERED, 0), None))
+        return list(map(list, zip(*kept, strict=True))) or [[] for _ in columns]
+
+    def _skip_repeat(
+        self, batch: Batch, index: int, time: str, prices: Sequence[float], earlier: Sequence[float] | None
+    ) -> None:
+        if earlier is None:
+            raise batch.fault(index, f"the time {time} is out of order; sort the rows by time")
+        sentence = (
+            f"two candles have the time {time}; use a file for each symbol, and use it as it was downloaded if a "
+            "spreadsheet has rounded the times"
+        )
+        if max(prices[0], earlier[0]) > _NEAR * min(prices[0], earlier[0]):
+            raise batch.fault(index, sentence)
+        self._blemishes.add(Blemish.COPY if prices == earlier else Blemish.SAME_TIME, batch, index, sentence)
+
+    def _may_widen(self, batch: Batch, index: int, prices: Sequence[float]) -> bool:
+        first, high, low, last = prices
+        name, price = ("close", last) if low <= first <= high else ("open", first)
+        sentence = f"the {name} {price} is not between the low {low} and the high {high}"
+        if high < low:
+            sentence = f"the high {high} is below the low {low}"
+        is_near = low <= high and max(prices) <= _NEAR * high and low <= _NEAR * min(prices)
+        self._blemishes.add(Blemish.WIDENED if is_near else Blemish.IMPOSSIBLE, batch, index, sentence)
+        return is_near

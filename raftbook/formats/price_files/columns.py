@@ -1,0 +1,172 @@
+"""Finds the columns with the time and the prices: by their names, or by the shape of the first row."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from anyascii import anyascii
+
+from raftbook.formats.json.typed.typed_numbers import is_number, read_number
+from raftbook.formats.json.typed.units import split_name
+from raftbook.formats.order_files.market_data import PRICE_NAMES, TIME_NAMES, column_name
+from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
+from raftbook.formats.price_files.batches import Batch, text_of, unknown_form
+from raftbook.formats.price_files.times import is_time_of_day, looks_like_time, serial_number
+
+CANDLE: Final = ("open", "high", "low", "close")
+_SYMBOL_NAMES: Final = ("symbol", "pair", "ticker", "instrument", "productid")
+_OF_ORDERS: Final = frozenset({"op", "action", "ordertype", "timeinforce", "tif", "clientorderid", "issnapshot"})
+"""With one of these columns, the prices are those of orders."""
+_OTHER_NAMES: Final = {
+    "date": "datum fecha data dtyyyymmdd tradedate",
+    "time": "zeit uhrzeit hora heure ora gmttime localtime timeutc dateandtime",
+    "open": "eroffn eroffnung eroffnungskurs erster apertura abertura ouv ouverture",
+    "high": "hoch maximo maxima massimo plushaut haut",
+    "low": "tief minimo minima plusbas bas",
+    "close": "zuletzt schluss schlusskurs ultimo cierre fechamento chiusura dernier cloture",
+}
+"""Investing.com and others name the columns in the language of their site."""
+_USUAL_NAMES: Final = {other: name for name, others in _OTHER_NAMES.items() for other in others.split()}
+_BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
+
+
+class Columns(NamedTuple):
+    """Places in a row. `time` has two if the date stands apart. `prices` has one, or those of CANDLE."""
+
+    time: tuple[int, ...]
+    prices: tuple[int, ...]
+    close_time: int | None = None
+    symbol: int | None = None
+    names: Sequence[str] = ()
+    """As the file writes them, if it does."""
+    spare_time: int | None = None
+    """A second column with the time of a candle, in case a spreadsheet has rounded the first."""
+
+    @property
+    def takes_serials(self) -> bool:
+        """Whether a number such as 45292 is a date."""
+        return len(self.prices) > 1 or len(self.time) > 1 or "date" in _usual_name(self._name(self.time[0]))
+
+    @property
+    def units(self) -> list[str]:
+        """What the names say about the prices, such as USD."""
+        return [split_name(self._name(place))[1] for place in self.prices]
+
+    def _name(self, place: int) -> str:
+        return self.names[place] if self.names else ""
+
+
+def find_columns(head: Batch) -> tuple[Columns, int]:
+    """The columns, and the index of the first row with values. Titles may come first. Raises FaultError."""
+    rows = [(index, list(map(text_of, row))) for index, row in enumerate(head.rows[: 2 * MOST_ROWS_BEFORE_NAMES])]
+    rows = [(index, cells) for index, cells in rows if any(cells)]
+    may_lack_names = True
+    for at, (index, cells) in enumerate(rows):
+        below = [row for _, row in rows[at + 1 : at + 4]] + [[""]] * 3
+        # If the first row is damaged, the second one shows the shape, and the message can name the cell.
+        is_values = cells[0][:1].isdigit() or looks_like_time(cells[0])
+        if may_lack_names and is_values and (columns := _by_shape(cells) or _by_shape(below[0])):
+            return columns, index
+        if (cells[0], below[0][0]) == ("Price", "Ticker") and below[1][0] in ("Date", "Datetime"):
+            # yfinance writes three rows of names.
+            cells[0], last = "Date", rows[at + 2][0]
+        else:
+            last = index
+        try:
+            columns = _by_names(cells, below[0])
+        except ValueError as error:
+            raise head.fault(index, str(error)) from error
+        if columns:
+            return columns, last + 1
+        # Below unknown names, or below a damaged row, the shape tells nothing.
+        may_lack_names &= cells[0].startswith("#") or not (any(cells[1:]) or is_values)
+    raise unknown_form()
+
+
+def _usual_name(cell: str) -> str:
+    name = column_name(anyascii(split_name(cell)[0]))
+    return _USUAL_NAMES.get(name, name)
+
+
+def _by_names(cells: list[str], first_row: list[str]) -> Columns | None:
+    """Names in other languages count only if the plain names are not enough."""
+    with suppress(ValueError):
+        if columns := _named(cells, list(map(column_name, cells)), first_row):
+            return columns
+    return _named(cells, list(map(_usual_name, cells)), first_row)
+
+
+def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns | None:
+    if _OF_ORDERS.intersection(names):
+        return None
+
+    def place(*wanted: str) -> int | None:
+        name = next((name for name in wanted if name in names), None)
+        if name is not None and names.count(name) > 1:
+            raise ValueError(f"two columns have the name {cells[names.index(name)]!r}; delete one of them")
+        return None if name is None else names.index(name)
+
+    def first(at: int) -> str:
+        return first_row[at] if at < len(first_row) else ""
+
+    time, date, of_day = place(*TIME_NAMES), place("date"), place("time")
+    if time is None and not names[0] and looks_like_time(first(0)):
+        time = 0  # pandas writes its index without a name.
+    if time is None:
+        return None
+    is_apart = date is not None and time != date and _is_clock(first(time), is_named_so=time == of_day)
+    times = (date, time) if date is not None and is_apart else (time,)
+    candle = [place(name, f"{name}price", f"price{name}", name[0]) for name in CANDLE]
+    if candle[-1] is None:
+        candle[-1] = place(*PRICE_NAMES)
+    prices = tuple(at for at in candle if at is not None)
+    if len(prices) < len(CANDLE):
+        if candle[1] is not None or candle[2] is not None:
+            raise ValueError(f"the column {CANDLE[candle.index(None)]!r} is missing; candles need {', '.join(CANDLE)}")
+        price = place(*PRICE_NAMES)
+        if price is None:
+            return None
+        prices = (price,)
+    spare = date if date not in times and len(prices) > 1 else None
+    return Columns(times, prices, place("closetime"), place(*_SYMBOL_NAMES), cells, spare)
+
+
+def _is_clock(cell: str, *, is_named_so: bool) -> bool:
+    return is_time_of_day(cell) and (is_named_so or ":" in cell)
+
+
+def _is_candle(cells: list[str]) -> bool:
+    try:
+        prices = [float(read_number(cell)) for cell in cells]
+    except ValueError:
+        return False
+    return len(prices) == len(CANDLE) and (prices[1], prices[2]) == (max(prices), min(prices))
+
+
+def _by_shape(cells: list[str]) -> Columns | None:
+    width = max((place for place, cell in enumerate(cells) if cell), default=0) + 1
+    numbers = next((place for place, cell in enumerate(cells[1:width]) if not is_number(cell)), width - 1)
+    """How many follow the first cell."""
+    after = cells[numbers + 1].casefold() if numbers + 1 < width else ""
+    if numbers in (4, 5) and after in _BOOLEANS:  # Binance's trades and aggTrades begin with an id.
+        return Columns((numbers,), (1,))
+    is_serial = bool(serial_number(cells[0]))
+    if not (looks_like_time(cells[0]) or is_serial):
+        return None
+    # MetaTrader 4 has the date and the time of day apart.
+    is_day = is_serial or not is_number(cells[0]) or len(cells[0]) == len("20240102")
+    is_clock = width > len(CANDLE) + 1 and is_time_of_day(cells[1])
+    if is_clock and (":" in cells[1] or (_is_candle(cells[2:6]) and not _is_candle(cells[1:5]) and is_day)):
+        return Columns((0, 1), (2, 3, 4, 5))
+    if is_serial:  # Only the shape of a candle shows that such a number is a date.
+        return Columns((0,), (1, 2, 3, 4)) if _is_candle(cells[1:5]) else None
+    if width == 7 and cells[3].casefold() in ("buy", "sell") and is_number(cells[4]):  # freqtrade's trades.
+        return Columns((0,), (4,))
+    if numbers >= len(CANDLE):  # Binance's klines have 12 columns, Kraken's 7 and freqtrade's 6.
+        return Columns((0,), (1, 2, 3, 4), 6 if width == 12 else None)
+    # Kraken's trades have a quantity, and newer ones a side.
+    if (width in (2, 3) and numbers == width - 1) or (numbers == 2 and after in ("b", "s")):
+        return Columns((0,), (1,))
+    return None

@@ -1,0 +1,108 @@
+"""Reads a file of prices into a spool, and tells what it holds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from decimal import Decimal
+from pathlib import Path
+from typing import NamedTuple
+
+from raftbook.errors import InvalidCommandError, PriceFileError
+from raftbook.formats.order_files.market_data import has_sides, refuse_by_names
+from raftbook.formats.price_files.batches import FaultError, unknown_form
+from raftbook.formats.price_files.sources import sources_of
+from raftbook.formats.price_files.spool import read_points, write_spool
+from raftbook.formats.price_files.symbols import assets_of, plain_symbol, symbol_in_name
+from raftbook.formats.price_files.table import Table
+
+
+class Recording(NamedTuple):
+    """The path of one price. It starts at the file's first price, reaches every high and low, and ends at the last."""
+
+    symbol: str | None
+    """From a column, or else from the name of the file. In upper case, without separators."""
+    assets: tuple[str, str] | None
+    """The base and the quote asset, if the symbol tells them."""
+    first_price: Decimal
+    decimals: int
+    """The most that a price needs."""
+    spool: Path
+    currencies: frozenset[str] = frozenset()
+    """The signs and codes with which the file writes its prices."""
+    notes: tuple[str, ...] = ()
+    """What was skipped or mended. Each begins with the name of the file."""
+
+    def points(self) -> Iterator[tuple[float, float]]:
+        """The seconds since the first point, and the price. Each point is later than the one before it."""
+        return read_points(self.spool)
+
+
+def read_recording(path: Path, spool: Path) -> Recording:
+    """Reads and checks the whole file, and writes its path to `spool`. Raises PriceFileError.
+
+    A candle gives its open, its extremes and its close, spread over its length. Trades give the first, lowest, highest
+    and last of each second.
+    """
+    try:
+        table = _spooled(_table_of(path), spool)
+    except FaultError as error:
+        raise PriceFileError(f"{path}{', ' if error.place else ''}{error.place}: {error}") from error
+    except OSError as error:
+        raise PriceFileError(f"{error.filename or path}: {(error.strerror or str(error)).lower()}") from error
+    inner = symbol_in_name(table.source.name)
+    symbol = table.symbol or symbol_in_name(path.name) or (inner if inner and assets_of(inner) else None)
+    with closing(read_points(spool)) as points:
+        _, first_price = next(points)
+    return Recording(
+        plain_symbol(symbol) if symbol else None,
+        assets_of(symbol) if symbol else None,
+        Decimal(f"{Decimal(repr(first_price)).normalize():f}"),
+        table.prices.decimals,
+        spool,
+        frozenset(table.prices.currencies),
+        tuple(f"{path}: {note}" for note in table.notes),
+    )
+
+
+def _spooled(table: Table, spool: Path) -> Table:
+    """The table that was read. A spreadsheet rounds the column `unix` of CryptoDataDownload, but keeps its `date`."""
+    try:
+        write_spool(table, spool)
+    except FaultError:
+        if table.columns.spare_time is not None:
+            with suppress(FaultError):
+                spare = Table(table.source, takes_spare_time=True)
+                write_spool(spare, spool)
+                return spare
+        raise
+    return table
+
+
+def is_price_file(path: Path) -> bool:
+    """Judges by the first rows. A table with sides counts as orders, unless it has a column that only trades have."""
+    try:
+        names = _table_of(path).columns.names
+    except (FaultError, OSError, ValueError):
+        return False
+    try:
+        refuse_by_names(names)
+    except InvalidCommandError:
+        return True
+    return not has_sides(names)
+
+
+def _table_of(path: Path) -> Table:
+    sources = sources_of(path)
+    if len(sources) == 1:
+        return Table(sources[0])
+    tables = []
+    for sheet in sources:
+        with suppress(FaultError):
+            tables.append(Table(sheet))
+    if len(tables) > 1:
+        names = ", ".join(repr(table.source.name) for table in tables)
+        raise FaultError(f"the sheets {names} all have prices; hide all but one")
+    if not tables:
+        raise unknown_form()
+    return tables[0]

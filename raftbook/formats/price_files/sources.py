@@ -1,0 +1,225 @@
+"""From a file to its rows: archives, text with a delimiter, JSON, workbooks, Feather and Parquet."""
+
+from __future__ import annotations
+
+import csv
+import json
+import re
+import zlib
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
+from itertools import chain, islice
+from pathlib import Path, PurePosixPath
+from typing import IO, Any, Final, NamedTuple
+from zipfile import BadZipFile, ZipFile
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, decoded
+from raftbook.formats.order_files.streams import CHUNK_BYTES
+from raftbook.formats.order_files.unpacking import ZIP, Unpacker, may_be_workbook
+from raftbook.formats.price_files.batches import Batch, FaultError, unknown_form
+
+Batches = Generator[Batch, None, None]
+
+_FEATHER: Final = b"ARROW1"
+_PARQUET: Final = b"PAR1"
+_BATCH_ROWS: Final = 4096
+_MAX_ROW_BYTES: Final = 1 << 20
+_DELIMITERS: Final = "\t;|,"
+"""The comma is last, since it may be a decimal mark."""
+_JSON: Final = re.compile(rb'\s*(?:(?P<array>\[)\s*[\[{\]]|\{|\[\s*["0-9])')
+_BETWEEN_VALUES: Final = re.compile(r"[\s,]*")
+_NO_DATA: Final = re.compile(r"(.*/)?\..*|.*/|.*\.CHECKSUM")
+"""In an archive: hidden files, folders, and Binance's checksums."""
+_AGAIN: Final = "fetch or copy it again"
+
+
+class Source(NamedTuple):
+    """A table. Each call of `batches` begins at its first row. `name` is that of a sheet, or of a file in a zip."""
+
+    batches: Callable[[], Batches]
+    name: str = ""
+
+
+def sources_of(path: Path) -> list[Source]:
+    """One table, or each visible sheet of a workbook. This and `batches` raise FaultError and OSError."""
+    if path.exists() and not path.is_file():
+        raise FaultError("this is a folder or a pipe; name a file")
+    with path.open("rb") as file:
+        head = file.read(len(_FEATHER))
+    if head.startswith((_FEATHER, _PARQUET)):
+        return [Source(partial(_of_arrow, path, is_feather=head == _FEATHER))]
+    if not may_be_workbook(head):
+        return [Source(partial(_of_file, path))]
+    if not head.startswith(ZIP):
+        return _sheets(path)
+    try:
+        with ZipFile(path) as archive:
+            names = archive.namelist()
+    except (BadZipFile, ValueError, RuntimeError) as error:
+        raise FaultError(f"the zip archive is damaged or incomplete; {_AGAIN}") from error
+    if "[Content_Types].xml" in names or "content.xml" in names or "_rels/.rels" in names:
+        return _sheets(path)
+    names = [name for name in names if not _NO_DATA.fullmatch(name)]
+    if len(names) != 1:
+        raise FaultError(f"the zip archive holds {len(names)} files; unpack it, and name one of them")
+    return [Source(partial(_of_archive, path, names[0]), PurePosixPath(names[0]).name)]
+
+
+def _of_file(path: Path) -> Batches:
+    with path.open("rb") as file:
+        yield from _of_stream(file)
+
+
+def _of_archive(path: Path, name: str) -> Batches:
+    try:
+        with ZipFile(path) as archive, archive.open(name) as file:
+            yield from _of_stream(file)
+    # zipfile raises RuntimeError if a file is encrypted, or packed in an unknown way.
+    except (BadZipFile, zlib.error, EOFError, RuntimeError, UnicodeError) as error:
+        raise FaultError(f"the zip archive is damaged or encrypted; {_AGAIN}") from error
+
+
+def _of_stream(file: IO[bytes]) -> Batches:
+    chunks = _unpacked(file)
+    head = b"".join(islice(chunks, 2))  # The second one tells if a short file is incomplete.
+    if start := _JSON.match(head):
+        yield from _of_json(chain([head[max(start.end("array"), 0) :]], chunks), is_array=bool(start["array"]))
+    else:
+        yield from _of_text(chain([head], chunks), _delimiter(head))
+
+
+def _unpacked(file: IO[bytes]) -> Iterator[bytes]:
+    unpacker = Unpacker()
+    try:
+        while chunk := file.read(CHUNK_BYTES):
+            yield unpacker.feed(chunk)
+        yield unpacker.feed(b"", is_last=True)
+    except InvalidCommandError as error:
+        raise FaultError(str(error)) from error
+
+
+def _delimiter(head: bytes) -> str:
+    lines = [line for line in head.split(b"\n", 2 * MOST_ROWS_BEFORE_NAMES)[: 2 * MOST_ROWS_BEFORE_NAMES] if line]
+    below_titles = lines[max(len(lines) // 2 - 1, 0) :]
+    return max(_DELIMITERS, key=lambda delimiter: sum(delimiter.encode() in line for line in below_titles))
+
+
+def _of_text(chunks: Iterator[bytes], delimiter: str) -> Batches:
+    number, rest = 1, b""
+    for chunk in chunks:
+        rest += chunk
+        whole, line_feed, unfinished = rest.rpartition(b"\n")
+        if len(unfinished) > _MAX_ROW_BYTES:
+            raise unknown_form() if number == 1 else FaultError("the line is far too long", f"line {number}")
+        # A cell in quotes may have several lines.
+        if line_feed and (b'"' not in whole or whole.count(b'"') % 2 == 0 or len(whole) > _MAX_ROW_BYTES):
+            yield _split(decoded(whole), number, delimiter)
+            number, rest = number + whole.count(b"\n") + 1, unfinished
+    if rest:
+        yield _split(decoded(rest), number, delimiter)._replace(may_be_cut=not rest.endswith(b"\n"))
+
+
+def _split(text: str, first: int, delimiter: str) -> Batch:
+    lines = text.split("\n")
+    if '"' not in text:
+        return Batch(range(first, first + len(lines)), [line.split(delimiter) for line in lines], delimiter)
+    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
+    numbers, rows = [first], []
+    try:
+        for row in reader:
+            rows.append(row)
+            numbers.append(first + reader.line_num)
+    except csv.Error as error:
+        if first == 1 and len(rows) < 2:
+            raise unknown_form() from error
+        raise FaultError("a quote is opened but not closed; correct the line", f"line {numbers[-1]}") from error
+    return Batch(numbers[:-1], rows, delimiter)
+
+
+def _of_json(chunks: Iterator[bytes], *, is_array: bool) -> Batches:
+    """The fields of the first object are the names of the columns."""
+    number = 1
+    names: list[str] = []
+    for values in _json_values(chunks, is_array=is_array):
+        if number == 1 and isinstance(values[0], dict):
+            names = list(values[0])
+            yield Batch([0], [names])
+        rows = [list(map(value.get, names)) if isinstance(value, dict) else value for value in values]
+        yield Batch(range(number, number + len(rows)), rows)
+        number += len(rows)
+
+
+def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[Any]]:
+    """The arrays and objects that follow each other, up to the bracket that closes the array around them."""
+    decode = json.JSONDecoder().raw_decode
+    count, rest = 0, ""
+    for chunk in chunks:
+        text, at, values = rest + chunk.decode("latin-1"), 0, []
+        try:
+            while text.startswith(("[", "{"), at := _BETWEEN_VALUES.match(text, at).end()):  # type: ignore[union-attr]
+                value, at = decode(text, at)
+                values.append(value)
+        except (ValueError, RecursionError):
+            pass  # The next chunk may complete the value.
+        count, rest = count + len(values), text[at:]
+        if values:
+            yield values
+        if len(rest) > _MAX_ROW_BYTES:
+            break
+    if rest.strip() != ("]" if is_array else ""):
+        if not (count or is_array):
+            raise unknown_form()
+        raise FaultError(f"the JSON is damaged or incomplete; {_AGAIN}", f"row {count + 1}")
+
+
+def _sheets(path: Path) -> list[Source]:
+    import python_calamine as calamine  # noqa: PLC0415 (it takes long to import)
+
+    try:
+        with path.open("rb") as file:
+            book = calamine.load_workbook(file)
+        return [
+            Source(partial(_of_sheet, book.get_sheet_by_name(one.name).to_python(skip_empty_area=False)), one.name)
+            for one in book.sheets_metadata
+            if one.typ == calamine.SheetTypeEnum.WorkSheet and one.visible == calamine.SheetVisibleEnum.Visible
+        ]
+    except calamine.CalamineError as error:
+        raise FaultError("this is not a workbook, or it is damaged; save the sheet as CSV") from error
+
+
+def _of_sheet(rows: list[list[Any]]) -> Batches:
+    yield Batch(range(1, len(rows) + 1), rows)
+
+
+def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
+    kind = "Feather" if is_feather else "Parquet"
+    try:
+        import pyarrow as pa  # noqa: PLC0415 (it is optional)
+        from pyarrow import parquet  # noqa: PLC0415
+    except ImportError as error:
+        raise FaultError(f"a {kind} file needs raftbook's extra `parquet`; run `pip install pyarrow`") from error
+
+    def values(column: Any) -> Any:
+        if pa.types.is_timestamp(column.type):  # In UTC. Nanoseconds would need pandas.
+            column = column.cast(pa.timestamp("us"), safe=False)
+        return column.to_pylist()
+
+    with path.open("rb") as file:
+        try:
+            if is_feather:
+                reader = pa.ipc.open_file(file)
+                names, parts = reader.schema.names, map(reader.get_batch, range(reader.num_record_batches))
+            else:
+                reader = parquet.ParquetFile(file)
+                names, parts = reader.schema_arrow.names, reader.iter_batches(_BATCH_ROWS, use_threads=False)
+            yield Batch([0], [names])
+            number = 1
+            for part in parts:
+                part.validate(full=True)
+                for start in range(0, len(part), _BATCH_ROWS):
+                    rows = list(zip(*map(values, part.slice(start, _BATCH_ROWS).columns), strict=True))
+                    yield Batch(range(number, number + len(rows)), rows)
+                    number += len(rows)
+        except (pa.ArrowException, OSError, ValueError, OverflowError) as error:
+            raise FaultError(f"the {kind} file is damaged or incomplete; {_AGAIN}") from error

@@ -1,0 +1,272 @@
+"""A table of candles or trades, read as checked columns of numbers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from functools import partial
+from itertools import accumulate, chain
+from math import inf
+from operator import sub
+from typing import Any, Final
+
+from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
+from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
+from raftbook.formats.price_files.blemishes import Blemish, Blemishes
+from raftbook.formats.price_files.candles import Candles
+from raftbook.formats.price_files.columns import CANDLE, find_columns
+from raftbook.formats.price_files.prices import PriceReader
+from raftbook.formats.price_files.sources import Source
+from raftbook.formats.price_files.symbols import plain_symbol
+from raftbook.formats.price_files.times import EXPECTED_TIME, ROUNDED, TimeReader, joined, looks_like_time, plain_times
+
+_JITTER_S: Final = 1
+"""Exchanges stamp trades on several machines. A trade that is less out of order keeps its place in the file."""
+_ROUNDED_S: Final = 10_000
+"""A spreadsheet keeps six digits of a long number."""
+_CUT_RATIO: Final = 5
+"""A price that has lost a digit before its decimal mark is at least this many times too small."""
+_LABEL: Final = re.compile(r"[^0-9]*|(total|sum|average|highest|lowest|source)\b.*|[^0-9]+:.*", re.IGNORECASE)
+"""What stands in the column of times below the last price."""
+_DIVIDEND: Final = re.compile(r"[0-9.,:/ ]+(dividend|stock split)s?", re.IGNORECASE)
+"""Yahoo's page has such rows between the candles."""
+
+
+class Table:
+    """All methods raise FaultError. The attributes other than `columns` are complete after `read`."""
+
+    def __init__(self, source: Source, *, takes_spare_time: bool = False) -> None:
+        """Reads only the first rows."""
+        self.source = source
+        with closing(source.batches()) as batches:
+            head = _head(batches)
+        self.columns, self._first = find_columns(head)
+        if takes_spare_time and self.columns.spare_time is not None:
+            self.columns = self.columns._replace(time=(self.columns.spare_time,))
+        self.notes: list[str] = []
+        """What was skipped or mended."""
+        self.symbol = ""
+        """As its column writes it."""
+        self.prices = PriceReader(self.columns)
+        self.direction = 0
+        """1 if the oldest row is first, -1 if the newest is, and 0 while all have the same time."""
+        self.candle_s = 0.0
+        """The length of a candle: the shortest time between two. 0 for trades."""
+        self._is_candles = len(self.columns.prices) == len(CANDLE)
+        self._times = TimeReader(
+            lambda: (cell for batch in self._batches(Blemishes()) for cell in self._time_cells(batch)),
+            takes_serials=self.columns.takes_serials,
+        )
+        self._blemishes = Blemishes()
+        self._candles = Candles(self._blemishes)
+        self._last_time: list[float] = []
+        self._reached: list[float] = []
+        """The time of the last trade, without its jitter."""
+        self._last_price: list[float] = []
+
+    def read(self) -> Iterator[list[list[float]]]:
+        """For each batch the times in seconds, and then each column of prices. Rows keep the order of the file."""
+        count, is_round, last = 0, True, None
+        seen: set[float] = set()
+        for whole in self._batches(self._blemishes):
+            times = self._read_times(whole)
+            self._learn_steps(times)
+            batch, columns = self._with_prices(whole, times)
+            if not batch.rows:
+                continue
+            self._check_symbols(batch)
+            self._check_end(batch, columns[-1])
+            if self._is_candles:
+                columns = self._candles.sound(batch, columns, self.direction, partial(self._time_at, batch))
+            else:
+                columns[0] = self._without_jitter(batch, columns[0])
+            if is_round := is_round and not any(time % _ROUNDED_S for time in columns[0]):
+                seen.update(columns[0])
+            yield columns
+            count, last = count + len(columns[0]), batch
+        self._blemishes.check(count, self.candle_s)
+        if last is None:
+            raise FaultError("the file has column names, but no prices")
+        if is_round and len(seen) < count and plain_times(self._time_cells(last)):
+            raise last.fault(-1, f"the time {shown(self._time_cells(last)[-1])} is too round, so {ROUNDED}")
+        if self._is_candles and count == 1:
+            self.candle_s = self._length_of_only_candle(last)
+        self.notes = self._blemishes.notes()
+        if self._times.has_serials:
+            self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
+
+    def _batches(self, blemishes: Blemishes) -> Iterator[Batch]:
+        """The rows with values. Each is as wide as the first."""
+        least = most = 0
+        with closing(self.source.batches()) as batches:
+            for whole in chain([_head(batches).part(self._first)], batches):
+                batch = self._without_gaps(whole, blemishes)
+                if not batch.rows:
+                    continue
+                if not most:
+                    most = len(self.columns.names or batch.rows[0])
+                    used = (*self.columns.time, *self.columns.prices, self.columns.symbol or 0)
+                    least = max(min(_filled_width(batch.rows[0]), most), max(used) + 1)
+                if not all(least <= width <= most for width in set(map(len, batch.rows))):
+                    _check_widths(batch, least, most)
+                yield batch
+
+    def _without_gaps(self, batch: Batch, blemishes: Blemishes) -> Batch:
+        """Leaves out empty rows, comments, the column names where files were joined, totals and remarks."""
+        names, place = list(self.columns.names), self.columns.time[0]
+        try:  # The usual case: every time begins with a digit.
+            times = [row[place] for row in batch.rows]
+            if min(times) >= "0" and max(times) < ":" and not any(_is_dividend(row) for row in batch.rows):
+                return batch
+        except (IndexError, TypeError, ValueError):
+            pass
+        kept = []
+        for index, row in enumerate(batch.rows):
+            if _is_gap(row, names):
+                continue
+            time = text_of(row[place if place < len(row) else 0])
+            if _is_dividend(row):
+                blemishes.add(Blemish.DIVIDEND, batch, index, "the row has no prices")
+            elif not time[:1].isdigit() and _is_remark(time, row):
+                blemishes.add(Blemish.NO_TIME, batch, index, f"the time is {shown(time)}; {EXPECTED_TIME}")
+            else:
+                kept.append(index)
+        return batch.only(kept)
+
+    def _time_cells(self, batch: Batch) -> list[Any]:
+        place, *others = self.columns.time
+        if others:
+            return [joined(text_of(row[place]), text_of(row[others[0]])) for row in batch.rows]
+        return [row[place] for row in batch.rows]
+
+    def _time_at(self, batch: Batch, index: int) -> str:
+        return shown(self._time_cells(batch.only([index]))[0])
+
+    def _read_times(self, batch: Batch) -> list[float]:
+        cells = self._time_cells(batch)
+        times = plain_times(cells)
+        if times is None:
+            times = []
+            try:
+                for cell in cells:
+                    times.append(self._times.seconds(cell))
+            except ValueError as error:
+                raise batch.fault(len(times), str(error)) from error
+        return times
+
+    def _learn_steps(self, own: list[float]) -> None:
+        """Rows without prices also show the direction, and the length of a candle."""
+        times = self._last_time + own
+        self._last_time = times[-1:]
+        if self.direction and not self._is_candles:
+            return
+        steps = list(filter(None, map(sub, times[1:], times)))
+        if not self.direction:
+            rising = sum(1 if step > 0 else -1 for step in steps) or times[-1] - times[0]
+            self.direction = (rising > 0) - (rising < 0)
+        if self._is_candles and steps:
+            self.candle_s = min(*map(abs, steps), self.candle_s or inf)
+
+    def _with_prices(self, batch: Batch, times: list[float]) -> tuple[Batch, list[list[float]]]:
+        """The rows that have all their prices, and their columns of times and prices."""
+        places = self.columns.prices
+        names = CANDLE if self._is_candles else ("price",)
+        prices = [self.prices.column(batch, *column) for column in zip(places, names, strict=True)]
+        if all(map(all, prices)):
+            return batch, [times, *prices]
+        kept = []
+        for index, values in enumerate(zip(*prices, strict=True)):
+            if all(values):
+                kept.append(index)
+                continue
+            at = values.index(0)
+            cell = shown(batch.rows[index][places[at]])
+            kind = Blemish.NO_TRADES if cell.lower() == "'nan'" and not any(values) else Blemish.NO_PRICE
+            self._blemishes.add(kind, batch, index, f"the {names[at]} is {cell}; expected a number above zero")
+        return batch.only(kept), [[column[index] for index in kept] for column in (times, *prices)]
+
+    def _without_jitter(self, batch: Batch, own: list[float]) -> list[float]:
+        """The times of trades, in order."""
+        times, before = self._reached + own, len(self._reached)
+        is_falling = self.direction < 0
+        if times != sorted(times, reverse=is_falling):
+            reached = list(accumulate(times, min if is_falling else max))
+            for index, (time, limit) in enumerate(zip(times, reached, strict=True), -before):
+                if abs(time - limit) >= _JITTER_S:
+                    cell = self._time_at(batch, index)
+                    raise batch.fault(index, f"the time {cell} is out of order; sort the rows by time")
+            times = reached
+        self._reached = times[-1:]
+        return times[before:]
+
+    def _check_symbols(self, batch: Batch) -> None:
+        if self.columns.symbol is None:
+            return
+        cells = [str(row[self.columns.symbol] or "") for row in batch.rows]
+        for cell in dict.fromkeys(cells):
+            if symbol := plain_symbol(cell):
+                self.symbol = self.symbol or cell
+                if symbol != plain_symbol(self.symbol):
+                    raise batch.fault(
+                        cells.index(cell),
+                        f"the symbol is {shown(cell)}, but earlier rows have {shown(self.symbol)}; use a file for "
+                        "each symbol",
+                    )
+
+    def _check_end(self, batch: Batch, prices: list[float]) -> None:
+        """A download may break off in the last cell of a line."""
+        *before, price = self._last_price + prices[-2:]
+        self._last_price = [price]
+        ends_with_price = self.columns.prices[-1] == len(batch.rows[-1]) - 1
+        if batch.may_be_cut and ends_with_price and before and price * _CUT_RATIO < before[-1]:
+            raise batch.fault(
+                -1, f"the file seems to break off at {shown(batch.rows[-1][-1])}; if the price is right, end the line"
+            )
+
+    def _length_of_only_candle(self, batch: Batch) -> float:
+        place = self.columns.close_time
+        end = None if place is None else plain_times(batch.rows[0][place : place + 1] or [""])
+        if not end or round(end[0] - self._last_time[0]) <= 0:
+            raise FaultError("the file has only one candle, which does not tell its length; add a second one")
+        return round(end[0] - self._last_time[0])
+
+
+def _head(batches: Iterator[Batch]) -> Batch:
+    """The first batches as one, so that it has the column names and a row below them."""
+    head = Batch([], [])
+    for batch in batches:
+        head = batch._replace(numbers=[*head.numbers, *batch.numbers], rows=[*head.rows, *batch.rows])
+        if len(head.rows) >= 2 * MOST_ROWS_BEFORE_NAMES:
+            return head
+    if not any(map(_filled_width, head.rows)):
+        raise FaultError("the file is empty; it has no prices")
+    return head
+
+
+def _is_gap(row: Sequence[Any], names: list[str]) -> bool:
+    first = text_of(row[0]) if row else ""
+    if first[:1].isdigit():
+        return False
+    is_comment = first.startswith("#") and (first[1:2] in " #" or _filled_width(row) == 1) and bool(first.strip("#"))
+    is_names = bool(names) and first.lstrip("\ufeff") == names[0] and list(map(text_of, row[1:])) == names[1:]
+    return is_comment or is_names or not _filled_width(row)
+
+
+def _is_dividend(row: Sequence[Any]) -> bool:
+    return len(row) > 1 and isinstance(row[1], str) and " " in row[1] and bool(_DIVIDEND.fullmatch(row[1].strip()))
+
+
+def _is_remark(time: str, row: Sequence[Any]) -> bool:
+    return bool(_LABEL.fullmatch(time)) or (_filled_width(row) == 1 and not looks_like_time(time))
+
+
+def _filled_width(row: Sequence[Any]) -> int:
+    return next((width for width in range(len(row), 0, -1) if text_of(row[width - 1])), 0)
+
+
+def _check_widths(batch: Batch, least: int, most: int) -> None:
+    for index, row in enumerate(batch.rows):
+        if len(row) < least or _filled_width(row) > most:
+            cells = "1 cell" if len(row) == 1 else f"{len(row)} cells"
+            raise batch.fault(index, f"the row has {cells} instead of {most}; correct it, or fetch the file again")

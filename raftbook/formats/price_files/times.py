@@ -1,0 +1,222 @@
+"""Times as files of prices write them: numbers since 1970 in any unit, dates, and the serial numbers of spreadsheets.
+
+Without a zone, a time is in UTC.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from math import isfinite
+from typing import Any, Final
+
+from anyascii import anyascii
+
+from raftbook.formats.json.typed.typed_numbers import read_number, split_units
+from raftbook.formats.price_files.batches import shown, text_of
+from raftbook.formats.price_files.day_or_month import has_day_first
+
+_EARLIEST_S: Final = 3e8
+"""In 1979. Below it, 202105191200 could be milliseconds."""
+_LATEST_S: Final = 1e10
+_UNITS: Final = (1, 1e3, 1e6, 1e9)
+_DIGITS_OF_SECONDS: Final = 10
+_SERIALS: Final = (10_000, 80_000)
+"""Spreadsheets count days since 1899. These are in 1927 and 2119."""
+_SERIAL_OF_1970: Final = 25_569
+_DAY_S: Final = 86_400
+_MONTH_NAMES: Final = (
+    "jan|ene|gen feb|fev mar|mrz apr|avr|abr may|mai|mag|mei jun|juin|giu jul|juil|lug aug|aou|ago sep|set "
+    "oct|okt|ott|out nov dec|dez|dic"
+)
+"""How they begin in English and in the languages of western Europe."""
+_MONTHS: Final = [re.compile(names) for names in _MONTH_NAMES.split()]
+_EXPONENT: Final = re.compile(r"([0-9](?:[.,][0-9]+)?)[eE]\+?[0-9]+")
+_NUMBER: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
+_COMPACT: Final = re.compile(r"((?:19|20)[0-9]{6})([0-9]{4}|[0-9]{6})?(?:\.0)?")
+_YEAR: Final = r"(?P<year>[0-9]{4}|[0-9]{2})"
+_MONTH: Final = r"(?P<month>[^\W\d_]{3,})\.?"
+_WEEKDAY: Final = r"(?:[a-z]+\.?,? )?"
+_CLOCK: Final = (
+    r"(?:(?:,? +|T)(?P<hour>[0-9]{1,2})(?::(?P<minute>[0-9]{2})(?::(?P<second>[0-9]{2}(?:[.,][0-9]+)?))?|-?(?= ?[AP]M))"
+    r"\s*(?:(?P<half>[AP])\.? ?M\.?)?\s*(?:Z|UTC|GMT)?\s*(?P<zone>[+-][0-9]{2}(?::?[0-9]{2})?)?(?: UTC)?)?"
+)
+_DATES: Final = [
+    re.compile(date + _CLOCK, re.IGNORECASE)
+    for date in (
+        r"(?P<one>[0-9]{1,2})(?P<mark>[/-]|\. ?)(?P<other>[0-9]{1,2})(?:/|\. ?|-(?=[0-9]{4}))" + _YEAR,
+        r"(?P<year>[0-9]{4})[-/.年] ?(?P<month>[0-9]{1,2})[-/.月] ?(?P<day>[0-9]{1,2})[.日]?",
+        r"(?P<year>[0-9]{4})(?P<month>[0-9]{2})(?P<day>[0-9]{2})",
+        rf"{_WEEKDAY}(?P<day>[0-9]{{1,2}})\.?[ /-]?{_MONTH}[ /-]?{_YEAR}",
+        rf"{_WEEKDAY}{_MONTH}[ -](?P<day>[0-9]{{1,2}})(?:,? |-){_YEAR}",
+        rf"(?P<year>[0-9]{{4}})[ -]{_MONTH}[ -](?P<day>[0-9]{{1,2}})",
+        rf"{_MONTH}[ -](?P<year>[0-9]{{4}})",
+        r"(?P<year>(?:19|20)[0-9]{2})-(?P<month>[0-9]{2})",
+    )
+]
+_EITHER_ORDER: Final = _DATES[0]
+_MIDNIGHT: Final = re.compile(r"[ T](0?0:00(:00)?|12:00(:00)? AM)$")
+_DAY_ZERO: Final = re.compile(r"^1899-12-3[01] ")
+"""Some workbooks give this date to a time of day."""
+_TIME_OF_DAY: Final = re.compile(r"[0-9]{1,2}:[0-9]{2}.*")
+_PART_OF_DAY: Final = re.compile(r"0(?:[.,][0-9]+)?|[0-9][.,][0-9]+[eE]-[0-9]+")
+EXPECTED_TIME: Final = "expected one such as 2021-05-19 13:00:00, or seconds, milliseconds or microseconds since 1970"
+ROUNDED: Final = "a spreadsheet has rounded it; use the file as it was downloaded"
+
+
+def looks_like_time(text: str) -> bool:
+    """Also true for times that `TimeReader` refuses with a reason."""
+    number = _bare_number(text)
+    if _EXPONENT.fullmatch(text) or _NUMBER.fullmatch(number):
+        return bool(_unit(float(number)) or _COMPACT.fullmatch(number))
+    return any(date.fullmatch(text) for date in _DATES)
+
+
+def is_time_of_day(text: str) -> bool:
+    """Also true for what a spreadsheet makes of one: 93000 of 093000, or 0.5 of 12:00."""
+    return bool(_TIME_OF_DAY.fullmatch(_clock(text)))
+
+
+def joined(date: str, time_of_day: str) -> str:
+    """A time whose date stands in a column of its own."""
+    return f"{_MIDNIGHT.sub('', date)} {_clock(time_of_day)}"
+
+
+def _clock(text: str) -> str:
+    if _PART_OF_DAY.fullmatch(text):
+        seconds = round(_seconds_of_days(read_number(text)))
+        return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+    if re.fullmatch("[0-9]{5,6}", text):
+        return f"{text[:-4]:0>2}:{text[-4:-2]}:{text[-2:]}"
+    return _DAY_ZERO.sub("", text)
+
+
+def _bare_number(text: str, mark: str = "") -> str:
+    return "" if split_units(text)[0] else read_number(text, mark=mark)
+
+
+def serial_number(text: str) -> str:
+    """The number, if it can be a date of a spreadsheet. Of the two readings of 45,292, only one can."""
+    numbers = (_bare_number(text, mark) for mark in ".,")
+    return next((one for one in numbers if _NUMBER.fullmatch(one) and _SERIALS[0] <= float(one) < _SERIALS[1]), "")
+
+
+def _seconds_of_days(number: str) -> float:
+    """A file has only some decimals of a day. This takes the whole minute or second that they can stand for."""
+    seconds = float(number) * _DAY_S
+    error_s = max(_DAY_S / 10 ** len(number.partition(".")[2]), 1e-3)
+    return next((near for step in (60, 1) if abs((near := round(seconds / step) * step) - seconds) <= error_s), seconds)
+
+
+def _unit(number: float) -> float:
+    """How many of its unit make a second; 0 if the number is not a time."""
+    return next((unit for unit in _UNITS if _EARLIEST_S <= number / unit < _LATEST_S), 0)
+
+
+def plain_times(cells: Sequence[Any]) -> list[float] | None:
+    """The seconds since 1970, if all cells are plain numbers in one unit. This is the fast way."""
+    try:
+        numbers = list(map(float, cells))
+        if str in set(map(type, cells)) and "e" in "".join(cells).lower():
+            return None
+    except (ValueError, TypeError, OverflowError):
+        return None
+    unit = _unit(min(numbers))
+    if not (unit and unit == _unit(max(numbers)) and isfinite(sum(numbers))):
+        return None
+    return [number / unit for number in numbers]
+
+
+class TimeReader:
+    """Reads the times of one file."""
+
+    def __init__(self, all_cells: Callable[[], Iterable[Any]], *, takes_serials: bool) -> None:
+        """`all_cells` reads the column from its beginning. It is called only for a date such as 01/02/2024.
+
+        Without `takes_serials`, 45292 is refused, since it may as well count the seconds of a day.
+        """
+        self.has_serials = False
+        self._all_cells = all_cells
+        self._takes_serials = takes_serials
+        self._is_day_first: bool | None = None
+
+    def seconds(self, cell: object) -> float:
+        """Since 1970. Raises ValueError, whose text is for the user."""
+        text = text_of(cell)
+        if text[4:5] == "-":
+            with suppress(ValueError):
+                return _seconds(datetime.fromisoformat(text))
+        if exponent := _EXPONENT.fullmatch(text):
+            if isinstance(cell, str) and len(exponent[1]) <= _DIGITS_OF_SECONDS:
+                raise ValueError(f"the time is {shown(cell)}, so {ROUNDED}")
+            number = f"{float(text.replace(',', '.')):f}"
+        else:
+            number = _bare_number(text)
+        if _NUMBER.fullmatch(number) and (unit := _unit(float(number))):
+            return float(number) / unit
+        if compact := _COMPACT.fullmatch(text.replace(" ", "")):
+            with suppress(ValueError):
+                return _seconds(datetime.fromisoformat(f"{compact[1]}T{compact[2] or '00'}"))
+        if match := next(filter(None, (date.fullmatch(text) for date in _DATES)), None):
+            parts = match.groupdict()
+            if "one" in parts:
+                one, other = parts["one"], parts["other"]
+                is_day_first = int(one) == int(other) or self._has_day_first(text)
+                parts["day"], parts["month"] = (one, other) if is_day_first else (other, one)
+            with suppress(ValueError):
+                return _seconds_of_parts(parts)
+        day, _, clock = text.partition(" ") if ":" in text else (text, "", "")
+        if self._takes_serials and (serial := serial_number(day)):
+            self.has_serials = True
+            of_day = self.seconds(f"1970-01-01 {clock}") if clock else 0
+            return _seconds_of_days(serial) - _SERIAL_OF_1970 * _DAY_S + of_day
+        raise ValueError(f"the time is {shown(cell)}; {EXPECTED_TIME}")
+
+    def _has_day_first(self, text: str) -> bool:
+        if self._is_day_first is None:
+            self._is_day_first = has_day_first(self._dates())
+        if self._is_day_first is None:
+            raise ValueError(
+                f"{text!r} can begin with the day or with the month, and no other date tells which; write dates as "
+                "2021-05-19"
+            )
+        return self._is_day_first
+
+    def _dates(self) -> Iterator[tuple[int, int, int]]:
+        """Dates with points begin with the day, unless the column also has others.
+
+        A German spreadsheet turns the American 04/05/2024 into 04.05.2024, and leaves 04/13/2024 as it is.
+        """
+        is_dotted = True
+        for match in filter(None, map(_EITHER_ORDER.fullmatch, map(text_of, self._all_cells()))):
+            is_dotted &= "." in match["mark"]
+            yield _year(match["year"]), int(match["one"]), int(match["other"])
+        if is_dotted:
+            yield 1970, 31, 1
+
+
+def _year(digits: str) -> int:
+    year = int(digits)
+    return year if len(digits) > 2 else year + (2000 if year < 69 else 1900)  # As in POSIX.
+
+
+def _month(text: str) -> int:
+    """0 for a word that is not a month."""
+    if text.isdigit():
+        return int(text)
+    name = anyascii(text).lower()
+    return next((number for number, names in enumerate(_MONTHS, 1) if names.match(name)), 0)
+
+
+def _seconds(time: datetime) -> float:
+    return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()
+
+
+def _seconds_of_parts(parts: dict[str, Any]) -> float:
+    year, month, hour = _year(parts["year"]), _month(parts["month"]), int(parts["hour"] or 0)
+    if parts["half"]:
+        hour = hour % 12 + (12 if parts["half"].upper() == "P" else 0)
+    clock = f"{hour:02}:{parts['minute'] or '00'}:{parts['second'] or '00'}{parts['zone'] or ''}"
+    return _seconds(datetime.fromisoformat(f"{year:04}-{month:02}-{int(parts.get('day', 1)):02}T{clock}"))

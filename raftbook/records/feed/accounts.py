@@ -1,0 +1,135 @@
+"""Whose an event is, and what others may see of it. Feeds and reports both ask here.
+
+An event that this file does not know belongs to nobody and is not public. Only a key for all accounts sees it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from raftbook.formats.json import Json, event_to_json
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.events import (
+    AccountEvent,
+    AssetEvent,
+    AuctionEvent,
+    BookCleared,
+    Event,
+    FeesEvent,
+    InstrumentEvent,
+    LevelEvent,
+    MassCanceled,
+    NodeEvent,
+    OrderEvent,
+    PositionEvent,
+    Rejection,
+    ScheduleEvent,
+    SessionEvent,
+    SettlementEvent,
+    Ticked,
+    Trade,
+    TransferEvent,
+)
+from raftbook.vocabulary.records import Instrument
+
+_Event = TypeVar("_Event", bound=Event)
+_PRIVATE: Final = ("account", "client_order_id", "fee", "fee_asset", "closed_quantity")
+_MAKER: Final = {f"maker_{name}": None for name in _PRIVATE}
+_TAKER: Final = {f"taker_{name}": None for name in _PRIVATE}
+_PUBLIC: Final = (
+    Trade,
+    InstrumentEvent,
+    AuctionEvent,
+    ScheduleEvent,
+    SettlementEvent,
+    BookCleared,
+    Ticked,
+    LevelEvent,
+    NodeEvent,
+    AssetEvent,
+)
+_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled)
+
+
+def accounts_of(event: Event) -> tuple[str, ...]:
+    if isinstance(event, OrderEvent):
+        return (event.order.account,)
+    if isinstance(event, Trade):
+        maker, taker = event.maker_account, event.taker_account
+        return (maker,) if maker == taker else (maker, taker)
+    account = None
+    if isinstance(event, MassCanceled | TransferEvent | FeesEvent | PositionEvent):
+        account = event.account
+    elif isinstance(event, AccountEvent):
+        account = event.account.account
+    elif isinstance(event, SessionEvent):
+        account = event.session.account
+    elif isinstance(event, Rejection):
+        account = getattr(event.command, "account", None)
+    return (account,) if isinstance(account, str) else ()
+
+
+def is_public(event: Event) -> bool:
+    """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
+    if isinstance(event, FeesEvent | Rejection):
+        return not accounts_of(event)
+    return isinstance(event, _PUBLIC)
+
+
+def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
+    """The event. In a trade, the private fields of each side that is another's become None.
+
+    JSON leaves such fields out.
+    """
+    if isinstance(event, Trade):
+        hidden = {**({} if is_own(event.maker_account) else _MAKER), **({} if is_own(event.taker_account) else _TAKER)}
+        return replace(event, **hidden)
+    return event
+
+
+def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
+    """The events about orders, in their order, under each account that they concern. O(events)."""
+    found: dict[str, list[Event]] = defaultdict(list)
+    for event in filter(_is_about_orders, events):
+        for account in accounts_of(event):
+            found[account].append(event)
+    return found
+
+
+def _is_about_orders(event: Event) -> bool:
+    if isinstance(event, Rejection):
+        return isinstance(event.command, NewOrder | NewList | CancelOrder | CancelAll | ReplaceOrder)
+    return isinstance(event, _ABOUT_ORDERS)
+
+
+def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> set[str | None]:
+    """The accounts whose balances may have changed. O(events)."""
+    found: set[str | None] = set()
+    for event in events:
+        if isinstance(event, PositionEvent):
+            found.add(event.account)
+        elif isinstance(event, TransferEvent):
+            found |= {event.account, event.to_account}
+        elif isinstance(event, AccountEvent):
+            found.add(event.account.account)
+        elif isinstance(event, OrderEvent | Trade):
+            fee_account = instruments[event.symbol].fee_account
+            if fee_account is not None:
+                found.update(accounts_of(event))
+                if isinstance(event, Trade):
+                    found.add(fee_account)
+    return found
+
+
+def concerns_symbol(event: Event, symbol: str) -> bool:
+    """An event without a symbol concerns every symbol: a cancel of everything, or a refused command that named none."""
+    return getattr(event, "symbol", None) in (symbol, None)
+
+
+def account_event_to_json(event: Event, account: str, instruments: Mapping[str, Instrument]) -> Json:
+    """The event as `account` may see it."""
+    return event_to_json(without_others(event, lambda owner: owner == account), instruments)

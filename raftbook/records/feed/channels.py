@@ -1,0 +1,320 @@
+"""The channels: the messages that a subscriber gets from its position on, as JSON objects (formats/json/market.py).
+
+`size` is the number of orders, levels or instruments that a snapshot looks at. `head` is the latest position.
+A position is *held* if the node still has everything that came after it. `names` has the fields with which messages
+name a channel.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+from raftbook.formats.json import Json, order_to_json, record_to_json
+from raftbook.formats.json.market import (
+    BALANCES,
+    BOOK,
+    LEVEL3,
+    ORDERS,
+    POSITIONS,
+    TAPE,
+    TRADES,
+    bare_update_to_json,
+    book_update_to_json,
+    level3_order_to_json,
+    level3_update_to_json,
+    level_to_json,
+    snapshot_to_json,
+    trade_update_to_json,
+    trades_snapshot_to_json,
+)
+from raftbook.records.feed.accounts import account_event_to_json, concerns_symbol
+from raftbook.records.feed.feed import Feed, FeedEntry
+from raftbook.records.feed.merging import merged
+from raftbook.records.feed.symbol_feed import FeedUpdate
+from raftbook.tape.blocks import Blocks
+from raftbook.tape.records import encode_books, size_of_books
+from raftbook.vocabulary.records import Instrument
+
+Message = Json
+"""One message to a subscriber."""
+
+
+class LongList(NamedTuple):
+    """Values of one moment. `to_json` makes elements of the message from them later, a few at a time."""
+
+    values: Sequence[Any]
+    to_json: Callable[[Any], object]
+
+
+class Snapshot(NamedTuple):
+    """The first message to a subscriber, and those of its fields that may be long."""
+
+    message: Message
+    lists: Mapping[str, LongList] = {}
+
+
+class OwnFormat:
+    """A channel whose messages are bytes of another protocol, and get no WebSocket frames."""
+
+    __slots__ = ()
+
+
+TRADES_IN_SNAPSHOT: Final = 100
+MOST_SEARCHED: Final = 10_000
+"""After more events than these, balances and positions are sent without a search for a change."""
+
+
+class MarketChannel(NamedTuple):
+    """book, l3 or trades of one symbol."""
+
+    name: str
+    symbol: str
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (self.name, self.symbol)
+
+    def names(self) -> Json:
+        return {"channel": self.name, "symbol": self.symbol}
+
+    def head(self, feed: Feed) -> int:
+        return feed.sequence(self.symbol)
+
+    def size(self, feed: Feed) -> int:
+        book = feed.exchange.books[self.symbol]
+        if self.name == TRADES:
+            return min(len(book.trades), TRADES_IN_SNAPSHOT)
+        return (
+            len(book.bids.levels) + len(book.asks.levels)
+            if self.name == BOOK
+            else feed.resting_order_count(self.symbol)
+        )
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        if self.name == TRADES:
+            trades = feed.latest_trades(self.symbol, TRADES_IN_SNAPSHOT)
+            return Snapshot(trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed)))
+        book, log_time = feed.exchange.books[self.symbol], feed.log_time(self.symbol)
+        assert book.sequence == self.head(feed), "the feed has all that the exchange has applied"
+        instrument, sides = book.instrument, {"bids": book.bids, "asks": book.asks}
+        if self.name == BOOK:
+            to_pair = partial(level_to_json, instrument=instrument)
+            lists = {name: LongList(side.depth(), to_pair) for name, side in sides.items()}
+        else:
+            to_json = partial(level3_order_to_json, instrument=instrument)
+            lists = {name: LongList(side.shown_orders(), to_json) for name, side in sides.items()}
+        return Snapshot(snapshot_to_json(self.name, book, *log_time), lists)
+
+    def instrument(self, feed: Feed) -> Instrument:
+        return feed.exchange.instruments[self.symbol]
+
+    def messages_of(self, held: FeedUpdate, instrument: Instrument) -> Iterable[Message]:
+        """The messages of one entry's update: one for each event, or for each trade in the channel `trades`."""
+        update = held.update
+        if self.name == TRADES:
+            previous_trade_id = held.previous_trade_id if update.trades else None
+            for trade in update.trades:
+                yield trade_update_to_json(trade, instrument, previous_trade_id)
+                previous_trade_id = trade.trade_id
+            return
+        for sequence in range(update.first_sequence, update.sequence):
+            yield bare_update_to_json(self.name, self.symbol, sequence)
+        yield _UPDATE_TO_JSON[self.name](update, instrument)
+
+    def messages_after(self, held: FeedUpdate, sequence: int, instrument: Instrument) -> Iterable[Message]:
+        """The messages of an update that come after `sequence`."""
+        for message in self.messages_of(held, instrument):
+            own_sequence = message["sequence"]
+            assert isinstance(own_sequence, int)
+            if own_sequence > sequence:
+                yield message
+
+    def merged_messages(self, updates: list[FeedUpdate], sequence: int, instrument: Instrument) -> Iterable[Message]:
+        """Everything after `sequence` in one message. Trades do not merge: each has a message of its own."""
+        if self.name == TRADES:
+            return chain.from_iterable(self.messages_after(held, sequence, instrument) for held in updates)
+        update = merged([held.update for held in updates])
+        return (_UPDATE_TO_JSON[self.name](update, instrument, sequence + 1),)
+
+
+_UPDATE_TO_JSON: Final[Mapping[str, Callable[..., Message]]] = {
+    BOOK: book_update_to_json,
+    LEVEL3: level3_update_to_json,
+}
+
+MARKET_CHANNELS: Final = (BOOK, LEVEL3, TRADES)
+
+
+class AccountOrders(NamedTuple):
+    """The orders of one account, of all symbols or of one; a position is a log index."""
+
+    account: str
+    symbol: str | None = None
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (ORDERS, self.account) if self.symbol is None else (ORDERS, self.account, self.symbol)
+
+    def names(self) -> Json:
+        return {"channel": ORDERS, "account": self.account}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def size(self, feed: Feed) -> int:
+        return feed.open_order_count(self.account)
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """The open orders, stops that were not triggered yet among them. O(the account's orders)."""
+        exchange = feed.exchange
+        orders = exchange.orders(self.account, self.symbol)
+        message: Message = {**self.names(), "type": "snapshot", "sequence": feed.index, "orders": []}
+        return Snapshot(message, {"orders": LongList(orders, partial(order_to_json, instruments=exchange.instruments))})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """One message for each entry after `index` with events of the account; None if `index` is not held."""
+        entries = feed.entries_after(index)
+        return None if entries is None else self.messages_of_entries(feed, index, entries)
+
+    def messages_of_entries(self, feed: Feed, _index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
+        instruments = feed.exchange.instruments
+        messages: list[Message] = []
+        for entry in entries:
+            events = entry.by_account.get(self.account, [])
+            if self.symbol is not None:
+                events = [event for event in events if concerns_symbol(event, self.symbol)]
+            if events:
+                place: Message = {"type": "update", "sequence": entry.index, "timestamp": entry.timestamp}
+                shown = [account_event_to_json(event, self.account, instruments) for event in events]
+                messages.append({**self.names(), **place, "events": shown})
+        return messages
+
+
+class AccountBalances(NamedTuple):
+    """What one account has; a position is a log index. Each message is a snapshot, since all of it is short."""
+
+    account: str
+    symbol: None = None
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (BALANCES, self.account)
+
+    def names(self) -> Json:
+        return {"channel": BALANCES, "account": self.account}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def size(self, feed: Feed) -> int:
+        account = feed.exchange.registry.accounts.get(self.account)
+        return 0 if account is None else len(account.balances)
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """O(the account's assets)."""
+        place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
+        balances = [record_to_json(balance) for balance in feed.exchange.balances(self.account)]
+        return Snapshot({**self.names(), **place, "balances": balances})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """The balances as they are, if they may have changed after `index`; None if `index` is not held."""
+        entries = feed.entries_after(index)
+        if entries is None:
+            return None
+        if feed.events_after(index, MOST_SEARCHED) > MOST_SEARCHED:
+            return [self.snapshot(feed).message]
+        instruments = feed.exchange.instruments
+        has_changed = any(entry.may_change_balances(self.account, instruments) for entry in entries)
+        return [self.snapshot(feed).message] if has_changed else []
+
+
+class AccountPositions(NamedTuple):
+    """What one account holds of contracts. As with its balances, each message is a snapshot at a log index."""
+
+    account: str
+    symbol: None = None
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (POSITIONS, self.account)
+
+    def names(self) -> Json:
+        return {"channel": POSITIONS, "account": self.account}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def size(self, feed: Feed) -> int:
+        return len(feed.exchange.books)
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """O(instruments)."""
+        place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
+        positions = [record_to_json(position) for position in feed.exchange.positions(self.account)]
+        return Snapshot({**self.names(), **place, "positions": positions})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """The positions as they are, if they may have changed after `index`; None if `index` is not held."""
+        entries = feed.entries_after(index)
+        if entries is None:
+            return None
+        if feed.events_after(index, MOST_SEARCHED) > MOST_SEARCHED:
+            return [self.snapshot(feed).message]
+        has_changed = any(entry.may_change_positions(self.account, feed.exchange) for entry in entries)
+        return [self.snapshot(feed).message] if has_changed else []
+
+
+class TapeChannel(NamedTuple):
+    """All books and the tree's state at one log index, and then the tape of each entry; a position is a log index.
+
+    `blocks` returns those of the state that the feed follows. The desk sets it. Bytes are base64 in JSON.
+    """
+
+    blocks: Callable[[], Blocks] = Blocks
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (TAPE,)
+
+    def names(self) -> Json:
+        return {"channel": TAPE}
+
+    def head(self, feed: Feed) -> int:
+        return feed.index
+
+    def _message(self, kind: str, feed: Feed) -> Message:
+        return {"channel": TAPE, "type": kind, "sequence": feed.index, "timestamp": feed.exchange.time}
+
+    def size(self, feed: Feed) -> int:
+        return size_of_books(feed.exchange)
+
+    def snapshot(self, feed: Feed) -> Snapshot:
+        """O(shown orders)."""
+        blocks = self.blocks()
+        tree = {"size": blocks.tree.size, "edge": b"".join(blocks.tree.edge)}
+        open_block = {"chain": blocks.chain, "second": blocks.second}
+        return Snapshot({**self._message("snapshot", feed), **tree, **open_block, "books": encode_books(feed.exchange)})
+
+    def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
+        """One message with all entries after `index` that have a tape; None if `index` is not held.
+
+        It comes without entries too, since its log time may seal a block.
+        """
+        entries = feed.entries_after(index)
+        return None if entries is None else [self._update(feed, index, entries)]
+
+    def messages_of_entries(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
+        return [
+            self._update(feed, index, entries) | {"sequence": entries[-1].index, "timestamp": entries[-1].timestamp}
+        ]
+
+    def _update(self, feed: Feed, index: int, entries: Sequence[FeedEntry]) -> Message:
+        tapes = [{"log_index": one.index, "timestamp": one.timestamp, "tape": one.tape} for one in entries if one.tape]
+        return {**self._message("update", feed), "first_sequence": index + 1, "entries": tapes}
+
+
+Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions | TapeChannel
+"""One thing that can be subscribed to; equal ones have equal `key`s."""

@@ -1,0 +1,203 @@
+"""The markets of one exchange with their latest updates, and the latest entries with their events.
+
+The number of events that are remembered is limited: if there are more, the oldest entry is forgotten, and its updates
+with it. A subscriber that misses a forgotten update starts again from a snapshot.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Mapping
+
+from raftbook.engine.exchange import Exchange
+from raftbook.records.feed.accounts import accounts_with_money, events_by_account
+from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed
+from raftbook.vocabulary.codes import ENDED
+from raftbook.vocabulary.event_bytes import decode_events, decode_trade
+from raftbook.vocabulary.events import Event, PositionEvent, Trade
+from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.records import Instrument
+
+
+class FeedEntry:
+    """One applied entry: its events, which are decoded when needed, and the symbols that it touched."""
+
+    __slots__ = ("_by_account", "_events", "_paid", "_result", "_with_money", "index", "size", "symbols", "timestamp")
+
+    def __init__(self, result: EntryResult) -> None:
+        self.index = result.log_index
+        self.timestamp = result.timestamp
+        self.symbols: list[SymbolFeed] = []
+        self.size = result.event_count or 1
+        """How many events it counts as. An entry without events takes room as well."""
+        self._result = result
+        self._events: tuple[Event, ...] | None = None
+        self._by_account: dict[str, list[Event]] | None = None
+        self._with_money: set[str | None] | None = None
+        self._paid: dict[str, list[str]] | None = None
+
+    @property
+    def tape(self) -> bytes:
+        return self._result.tape
+
+    @property
+    def events(self) -> tuple[Event, ...]:
+        """O(events) the first time."""
+        if self._events is None:
+            self._events = decode_events(self._result.events, self._result.event_count)
+        return self._events
+
+    @property
+    def by_account(self) -> dict[str, list[Event]]:
+        """The events by the accounts that they concern. O(events) the first time."""
+        if self._by_account is None:
+            self._by_account = events_by_account(self.events)
+        return self._by_account
+
+    def may_change_balances(self, account: str, instruments: Mapping[str, Instrument]) -> bool:
+        """Whether the entry may have changed what this account has. O(events) the first time."""
+        if self._with_money is None:
+            self._with_money = accounts_with_money(self.events, instruments)
+        return account in self._with_money
+
+    @property
+    def paid(self) -> dict[str, list[str]]:
+        """By account, the asset of each of its positions that the entry has settled. O(events) the first time."""
+        if self._paid is None:
+            self._paid = {}
+            for event in self.events:
+                if isinstance(event, PositionEvent):
+                    self._paid.setdefault(event.account, []).append(event.asset)
+        return self._paid
+
+    def may_change_positions(self, account: str, exchange: Exchange) -> bool:
+        """Any trade in a contract, and its settlement, change the value of all its positions. O(symbols touched)."""
+        for touched in self._result.touched:
+            contract = exchange.books[touched.symbol].listing.contract
+            if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
+                return True
+        return account in self.paid
+
+
+class Feed:
+    """`index` is the last log index that was applied or skipped, and `exchange` the state after it.
+
+    Iterating gives the symbols.
+    """
+
+    def __init__(self, exchange: Exchange, index: int, *, events_kept: int) -> None:
+        self._events_kept = events_kept
+        self.exchange: Exchange
+        self.index: int
+        self.restore(exchange, index)
+
+    def restore(self, exchange: Exchange, index: int) -> None:
+        """Start again with another state, such as that of a snapshot. The events before it are unknown. O(symbols)."""
+        self.exchange = exchange
+        self.index = index
+        self._entries: deque[FeedEntry] = deque()
+        self._held_events = 0
+        self._held_from = index
+        log_time = exchange.log_index, exchange.time
+        self._symbols = {
+            symbol: SymbolFeed(book.untouched(), log_time, book.trades[-1] if book.trades else None)
+            for symbol, book in exchange.books.items()
+        }
+
+    def __contains__(self, symbol: str) -> bool:
+        return symbol in self._symbols
+
+    def __iter__(self) -> Iterator[str]:
+        """The symbols, as their instruments were added."""
+        return iter(self._symbols)
+
+    def log_time(self, symbol: str) -> tuple[int, int]:
+        """Log index and timestamp of the symbol's last event. KeyError for an unknown symbol. O(1)."""
+        return self._symbols[symbol].log_time
+
+    def latest_trades(self, symbol: str, count: int) -> list[Trade]:
+        """Oldest first. KeyError for an unknown symbol. O(count)."""
+        return [decode_trade(trade) for trade in self.exchange.books[symbol].trades[-count:]]
+
+    def resting_order_count(self, symbol: str) -> int:
+        """Of both sides. KeyError for an unknown symbol. O(1)."""
+        book = self.exchange.books[symbol]
+        return book.bids.order_count + book.asks.order_count
+
+    def apply(self, result: EntryResult) -> None:
+        """Add what the exchange's latest entry led to. O(symbols that it touched).
+
+        Raises SequenceGapError if events are missing.
+        """
+        assert result.log_index > self.index, f"entry {result.log_index} after index {self.index}"
+        self.index = result.log_index
+        if not result.runs:
+            return
+        entry = FeedEntry(result)
+        log_time = entry.index, entry.timestamp
+        for touched in result.touched:
+            symbol_feed = self._symbols.get(touched.symbol) or SymbolFeed(None, log_time, None)
+            symbol_feed.take(touched, log_time)
+            self._symbols[touched.symbol] = symbol_feed
+            entry.symbols.append(symbol_feed)
+        self._entries.append(entry)
+        self._held_events += entry.size
+        # The newest entry stays, however large it is, so that a subscriber who has all before it can go on.
+        while self._held_events > self._events_kept and len(self._entries) > 1:
+            self._forget_oldest()
+
+    def advance(self, index: int) -> None:
+        """Skip the log indexes up to `index`, which led to nothing."""
+        assert index >= self.index, f"advance to {index} after index {self.index}"
+        self.index = index
+
+    def _forget_oldest(self) -> None:
+        entry = self._entries.popleft()
+        self._held_events -= entry.size
+        self._held_from = entry.index
+        for symbol_feed in entry.symbols:
+            symbol_feed.forget_oldest()
+
+    def sequence(self, symbol: str) -> int:
+        """The sequence of the symbol's last event, 0 for an unknown symbol. O(1)."""
+        symbol_feed = self._symbols.get(symbol)
+        return 0 if symbol_feed is None else symbol_feed.sequence
+
+    def make_updates_after(self, symbol: str, sequence: int) -> bool:
+        """See SymbolFeed.make_updates_after."""
+        symbol_feed = self._symbols.get(symbol)
+        return symbol_feed is None or symbol_feed.make_updates_after(sequence)
+
+    def updates_after(self, symbol: str, sequence: int) -> list[FeedUpdate] | None:
+        """See SymbolFeed.updates_after."""
+        symbol_feed = self._symbols.get(symbol)
+        return [] if symbol_feed is None else symbol_feed.updates_after(sequence)
+
+    def open_order_count(self, account: str) -> int:
+        """O(1)."""
+        known = self.exchange.registry.accounts.get(account)
+        return 0 if known is None else len(known.open_orders)
+
+    def events_after(self, index: int, most: int) -> int:
+        """How many events the remembered entries after `index` have. Stops counting beyond `most`."""
+        count = 0
+        for entry in reversed(self._entries):
+            if entry.index <= index or count > most:
+                break
+            count += entry.size
+        return count
+
+    def entries_after(self, index: int) -> list[FeedEntry] | None:
+        """The entries after `index` that led to anything; None if some of them are forgotten.
+
+        O(entries returned).
+        """
+        if index < self._held_from:
+            return None
+        found: list[FeedEntry] = []
+        for entry in reversed(self._entries):
+            if entry.index <= index:
+                break
+            found.append(entry)
+        found.reverse()
+        return found

@@ -1,0 +1,126 @@
+"""One symbol's part of the feed: what the latest entries did to it.
+
+Most nodes have no subscriber for most symbols. So the engine's records are kept as they are, and an update is made when
+somebody first reads it. It depends on its own entry alone, so all nodes make the same updates.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from raftbook.errors import SequenceGapError
+from raftbook.market_data import MarketUpdate
+from raftbook.records.feed.netting import update_of
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.execution import Touched
+
+EVENTS_A_STEP: Final = 4_096
+"""`make_updates_after` stops when it has made the updates of this many events."""
+
+
+class FeedUpdate:
+    """What one entry changed for one symbol.
+
+    `encoded` is for the sender, which keeps the encoded messages of this update there.
+    """
+
+    __slots__ = ("_before", "_log_time", "_trade_before", "_update", "encoded", "touched")
+
+    def __init__(
+        self, touched: Touched, log_time: tuple[int, int], before: Touched | None, trade_before: bytes | None
+    ) -> None:
+        self.touched = touched
+        self.encoded: dict[object, object] = {}
+        self._log_time = log_time
+        self._before = before
+        self._trade_before = trade_before
+        self._update: MarketUpdate | None = None
+
+    @property
+    def update(self) -> MarketUpdate:
+        """O(changes and trades) the first time."""
+        return self._update or self.make()
+
+    @property
+    def is_made(self) -> bool:
+        return self._update is not None
+
+    @property
+    def changes_status(self) -> bool:
+        return self._before is None or self._before.phase != self.touched.phase
+
+    def make(self) -> MarketUpdate:
+        self._update = update_of(self.touched, self._before, *self._log_time)
+        return self._update
+
+    @property
+    def previous_trade_id(self) -> int | None:
+        """The id of the symbol's last trade before this entry."""
+        return None if self._trade_before is None else decode_trade(self._trade_before).trade_id
+
+
+class SymbolFeed:
+    """`sequence` is that of the symbol's latest event. `log_time` is its log index and timestamp.
+
+    Before the first event after a snapshot, `log_time` is that of the snapshot.
+    """
+
+    __slots__ = ("_last_trade", "_latest", "_updates", "log_time", "sequence")
+
+    def __init__(self, latest: Touched | None, log_time: tuple[int, int], last_trade: bytes | None) -> None:
+        """`latest` is the symbol as it is now, None before its first event."""
+        self.sequence = 0 if latest is None else latest.last_sequence
+        self.log_time = log_time
+        self._latest = latest
+        self._last_trade = last_trade
+        self._updates: deque[FeedUpdate] = deque()
+
+    def take(self, touched: Touched, log_time: tuple[int, int]) -> None:
+        """Add the next entry. O(1). Raises SequenceGapError if it is not the next; nothing has changed then."""
+        if touched.first_sequence != self.sequence + 1:
+            raise SequenceGapError(
+                f"{touched.symbol}: expected event {self.sequence + 1}, got {touched.first_sequence}; start "
+                "again from a snapshot"
+            )
+        self._updates.append(FeedUpdate(touched, log_time, self._latest, self._last_trade))
+        self._latest = touched
+        if touched.trades:
+            self._last_trade = touched.trades[-1]
+        self.sequence = touched.last_sequence
+        self.log_time = log_time
+
+    def forget_oldest(self) -> None:
+        """O(1)."""
+        self._updates.popleft()
+
+    def updates_after(self, sequence: int) -> list[FeedUpdate] | None:
+        """The updates with the events after `sequence`. The first update may have earlier events too.
+
+        None if some of them are forgotten. O(updates returned).
+        """
+        found: list[FeedUpdate] = []
+        if sequence >= self.sequence:
+            return found
+        if not self._updates or self._updates[0].touched.first_sequence > sequence + 1:
+            return None
+        for held in reversed(self._updates):
+            if held.touched.last_sequence <= sequence:
+                break
+            found.append(held)
+        found.reverse()
+        return found
+
+    def make_updates_after(self, sequence: int) -> bool:
+        """Make some of the updates after `sequence`. Returns whether all of them are made.
+
+        A subscriber may resume far behind where nobody listened. To make all at once would hold up the event loop.
+        """
+        left = EVENTS_A_STEP
+        for held in self.updates_after(sequence) or ():
+            if not held.is_made:
+                if left <= 0:
+                    return False
+                update = held.make()
+                left -= update.sequence - update.first_sequence + 1
+        return True

@@ -1,0 +1,94 @@
+"""How much of a file belongs to this node's log, if the log does not confirm the digest at the end of the file.
+
+The file may be ahead of a log that was restored, or that is not applied yet. It may end before the node's snapshot, or
+come from another cluster. Two things show that it is right up to a log index:
+
+- A *mark*. The file notes the digest at each snapshot, and the node knows that of the snapshot that it started from.
+- A *witness*: an item of this log that the file has too. An item has the time of its entry in nanoseconds. Two logs
+  that have the same entry also have the same entries before it. Witnesses come from the entries that the node applies,
+  from the trades and transfers in its state, and from the histories of other nodes. An item of a schedule's step is no
+  witness: it has the time of the schedule, so a restored log can have the same item after other entries.
+
+What follows the newest mark or witness is dropped. If the log reaches back to that point, nothing that is right gets
+lost, because the node sends it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import islice
+
+from raftbook.records.history.items import place_of
+from raftbook.records.history.messages import Evidence, Found, Missing, Told, Witness
+from raftbook.records.history.store import Store
+from raftbook.vocabulary.codes import TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of
+from raftbook.vocabulary.types import SECOND_NS
+
+
+def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Witness]:
+    """Items do not say whether a step caused them. But steps come at whole seconds, or they uncross an auction."""
+    for item in items:
+        time = place_of(item).timestamp
+        if not may_have_steps or (time % SECOND_NS and not (kind_of(item) == TRADE and decode_trade(item).auction)):
+            yield Witness(time, item)
+
+
+@dataclass
+class Doubt:
+    """What is known about a file that is not confirmed yet."""
+
+    found: Found
+    evidence: Evidence | None = None
+    _confirmed: int = 0
+    """The file is right up to this log index."""
+    _has_log: bool = False
+    _has_seen_item: bool = False
+    _is_refuted: bool = False
+    """The file lacks an item of the log, so waiting for more of the log is of no use."""
+    _has_asked_peers: bool = False
+
+    def told(self, store: Store, told: Told) -> None:
+        """The first item that the node applies shows whether the file is right where the log begins."""
+        self._has_log = told.index > 0
+        if self._has_seen_item:
+            return
+        for first in islice(witnesses_in(told.items(), may_have_steps=told.has_changes), 1):
+            self._has_seen_item = True
+            is_held = self._is_held(store, [first])
+            self._is_refuted = not is_held and place_of(first.part).log_index >= store.extent.complete_from
+
+    def supplied(self, store: Store, items: list[bytes]) -> None:
+        """Compare the file with another node's items at the log index where the file's items end."""
+        self._has_asked_peers = True
+        may_have_steps = self.evidence is not None and self.evidence.may_have_steps
+        self._is_held(store, islice(witnesses_in(items, may_have_steps=may_have_steps), 1))
+
+    def weigh(self, store: Store, evidence: Evidence) -> None:
+        marks = store.marks()
+        marked = [index for index, digest in evidence.beginnings if marks.get(index) == digest]
+        self._confirmed = max([self._confirmed, *marked])
+        self._is_held(store, evidence.witnesses)
+        self.evidence = evidence
+
+    def _is_held(self, store: Store, witnesses: Iterable[Witness]) -> bool:
+        index = next(filter(None, (store.index_of(*witness) for witness in witnesses)), 0)
+        self._confirmed = max(self._confirmed, index)
+        return index > 0
+
+    def verdict(self, store: Store, *, is_awaited: bool) -> int | Missing | None:
+        """Returns the log index up to which to keep the file, a request to other nodes, or None to wait for the log.
+
+        Waiting is cheaper than taking the log in again. So a file that is ahead is cut only if an answer `is_awaited`.
+        """
+        if self.evidence is None:
+            return None
+        begins_at, _ = self.evidence.beginnings[-1]
+        is_told_again = self._has_log and self._confirmed >= begins_at
+        if not self.evidence.is_final and not self._is_refuted and not (is_awaited and is_told_again):
+            return None
+        last = store.last_place()
+        if last is not None and self._confirmed < last.log_index <= begins_at and not self._has_asked_peers:
+            return Missing(last.log_index - 1, last.log_index, 0)
+        return self._confirmed

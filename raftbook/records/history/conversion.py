@@ -1,0 +1,134 @@
+"""What is different in a file that an earlier release wrote. Nothing else knows that layout.
+
+Such a file has blocks of 4,096 items, and no sections. Its table `places` says which accounts and symbols occur in
+each block. The file is converted in place, from its newest block to its oldest: one transaction replaces a few large
+blocks by small ones and their section. So a kill or a full disk loses nothing, and the conversion needs no copy.
+Until a large block is converted, searches find it through `places`, and the candles lack the details of its trades.
+
+Small blocks take about twice the room. So a file is converted only if it has plenty (limits.py), and a copy of it
+(mending.py) gets large blocks again.
+
+**An earlier release refuses a converted file, and leaves it as it is.** It would delete a file with another
+`user_version`, so that stays 1. Instead, its table `state` is replaced by a view that fails, with an error that says
+what to do.
+"""
+
+from __future__ import annotations
+
+import heapq
+import zlib
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from sqlite3 import Connection
+from typing import Final
+
+from raftbook.market_data.candles import DETAILS
+from raftbook.records.history.items import decode_end, decode_transfer, place_of, trade_id_of
+from raftbook.records.history.sections import Blocks
+from raftbook.vocabulary.codes import ORDER_CANCELED, TRADE, TRANSFERRED
+from raftbook.vocabulary.event_bytes import decode_trade, of_kind
+
+LAST_LARGE_BLOCK: Final = 1 << 31
+"""Large blocks have numbers up to this one, and small blocks higher ones."""
+FIRST_NEW_BLOCK: Final = 1 << 32
+"""New blocks count up from here, and converted ones count down."""
+ITEMS_PER_LARGE_BLOCK: Final = 4_096
+ADDED_PAGES: Final = 12
+"""The empty tables that this release adds to the file take at most this many pages."""
+_LEVEL: Final = 6
+"""Of zlib. Earlier releases use 1, so a copy of their blocks is a little smaller."""
+_GROWTH: Final = 1.5
+"""The conversion adds up to this many bytes for each byte of a large block."""
+_SAMPLE_BLOCKS: Final = 64
+
+_REFUSAL: Final = (
+    "history (a newer release has converted this file; upgrade again, or move the file away to get the history from "
+    "other nodes)"
+)
+
+
+def _has_table(connection: Connection, name: str) -> bool:
+    sql = "SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = ?"
+    return connection.execute(sql, (name,)).fetchone() is not None
+
+
+def head_table(connection: Connection) -> str:
+    """The name of the table that says where the history ends."""
+    return "state" if _has_table(connection, "state") else "head"
+
+
+def take_over(connection: Connection) -> str:
+    """The statements that make a file one of this release, before its tables are created."""
+    rename = "ALTER TABLE state RENAME TO head;" if _has_table(connection, "state") else ""
+    columns = {name for (name,) in connection.execute("SELECT name FROM pragma_table_info('candles')")}
+    lacking = [name for name in DETAILS if columns and name not in columns]
+    details = "".join(f"ALTER TABLE candles ADD COLUMN {name} DEFAULT 0;" for name in lacking)
+    return f'{rename} {details} CREATE VIEW IF NOT EXISTS state AS SELECT * FROM "{_REFUSAL}";'  # noqa: S608
+
+
+def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: Blocks) -> Iterator[int]:
+    """The large blocks in which one of these accounts or symbols occurs. With None, all of them."""
+    order, limits = "DESC" if within.newest_first else "ASC", (within.first, min(within.last, LAST_LARGE_BLOCK))
+    if names is None:
+        sql = f"SELECT number FROM blocks WHERE number BETWEEN ? AND ? ORDER BY number {order}"  # noqa: S608
+        of_each = [connection.execute(sql, limits)]
+    else:
+        sql = f"SELECT block FROM places WHERE name = ? AND block BETWEEN ? AND ? ORDER BY block {order}"  # noqa: S608
+        of_each = [connection.execute(sql, (name, *limits)) for name in names]
+    for (number,), _ in groupby(heapq.merge(*of_each, reverse=within.newest_first)):
+        yield number
+
+
+def has_large_blocks(connection: Connection) -> bool:
+    return connection.execute("SELECT 1 FROM blocks WHERE number <= ?", (LAST_LARGE_BLOCK,)).fetchone() is not None
+
+
+def last_large_index(connection: Connection) -> int:
+    """The log index at which the large blocks end. 0 if there are none."""
+    sql = "SELECT last_index FROM blocks WHERE number <= ? ORDER BY number DESC LIMIT 1"
+    (index,) = connection.execute(sql, (LAST_LARGE_BLOCK,)).fetchone() or (0,)
+    return int(index)
+
+
+def growth_bytes(connection: Connection) -> int:
+    """An estimate of what the rest of the conversion adds to the file. It looks only at the oldest blocks."""
+    sql = "SELECT number, length(items) FROM blocks WHERE number <= ? ORDER BY number LIMIT ?"
+    sample = connection.execute(sql, (LAST_LARGE_BLOCK, _SAMPLE_BLOCKS)).fetchall()
+    if not sample:
+        return 0
+    (last,) = connection.execute("SELECT max(number) FROM blocks WHERE number <= ?", (LAST_LARGE_BLOCK,)).fetchone()
+    return int(_GROWTH * (last - sample[0][0] + 1) * sum(size for _, size in sample) / len(sample))
+
+
+def add_large_block(connection: Connection, items: list[bytes], first_order_id: int | None) -> None:
+    """Write the next large block. The file must have no small ones yet."""
+    connection.execute(
+        "CREATE TABLE IF NOT EXISTS places (name TEXT, block INTEGER, PRIMARY KEY (name, block)) WITHOUT ROWID"
+    )
+    sql = "SELECT number + 1, last_trade_id FROM blocks ORDER BY number DESC LIMIT 1"
+    number, trade_id = connection.execute(sql).fetchone() or (1, 0)
+    if trades := of_kind(items, TRADE):
+        trade_id = trade_id_of(trades[-1])
+    row = (number, *place_of(items[-1]), trade_id, first_order_id, len(items), zlib.compress(b"".join(items), _LEVEL))
+    connection.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+    connection.executemany("INSERT INTO places VALUES (?, ?)", [(name, number) for name in _names_in(items)])
+
+
+def _names_in(items: list[bytes]) -> set[str]:
+    names: set[str] = set()
+    for trade in map(decode_trade, of_kind(items, TRADE)):
+        names.update((trade.symbol, trade.maker_account, trade.taker_account))
+    for end in map(decode_end, of_kind(items, ORDER_CANCELED)):
+        names.update((end.order.symbol, end.order.account))
+    for transfer in map(decode_transfer, of_kind(items, TRANSFERRED)):
+        names.update((transfer.account, transfer.to_account or transfer.account))
+    return names
+
+
+def forget_large_block(connection: Connection, number: int, items: list[bytes]) -> None:
+    """Remove a large block, which has these items."""
+    places = [(name, number) for name in _names_in(items)]
+    connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
+    connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
+    if not has_large_blocks(connection):
+        connection.execute("DROP TABLE places")

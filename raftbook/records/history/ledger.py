@@ -1,0 +1,274 @@
+"""The ledger of an account: each change of its balances, and the balance after it.
+
+Items have no balances, and a history may lack some of its items. So a balance is counted from where it is known:
+
+| from | this needs |
+|---|---|
+| zero, at the beginning of the log | all items up to the line |
+| the balance that the exchange has now | all items after the line |
+
+If neither way is open, or if the two ways disagree, the line has no balance. The sections of the index have the sums of
+their blocks. So a page reads only the blocks of its own section and the newest ones, however long the history is.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import chain, groupby, islice, takewhile
+from typing import Final, NamedTuple
+
+from msgspec import Struct
+
+from raftbook.records.history.conversion import large_blocks_with
+from raftbook.records.history.items import Place, decode_payout, decode_transfer, place_of
+from raftbook.records.history.money.movements import (
+    Change,
+    buyers_fee_asset,
+    changes_by_payout,
+    changes_by_trade,
+    changes_by_transfer,
+)
+from raftbook.records.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.records.history.postings import PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
+from raftbook.records.history.sections import Blocks, Wanted, add_stored_sums, blocks_with
+from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.vocabulary.codes import BUY, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
+
+MOST_LARGE_BLOCKS: Final = 128
+"""The blocks of an earlier release have no sums. One way reads at most so many of them, so that the answer comes."""
+_FRESH: Final = MAX_INTEGER
+"""The number of a block that stands for the items in no block."""
+
+
+class Holdings(Struct, frozen=True, array_like=True):
+    """What the exchange knows at the log index `index`: the balances of the account, and what explains its trades."""
+
+    index: int
+    balances: list[BalanceRecord]
+    instruments: dict[str, Instrument]
+    assets: dict[str, AssetRecord]
+
+
+class Line(NamedTuple):
+    """A trade and its fees have a `trade_id` and a `symbol`, a payout has a `symbol`, and a transfer a `reference`.
+
+    `balance` is None if it is not known. The line is number `position` of the account's lines in `block`.
+    """
+
+    place: Place
+    change: Change
+    trade_id: int | None
+    symbol: str | None
+    reference: str | None
+    block: int
+    position: int
+    balance: Number | None = None
+
+
+class Ledger:
+    """The lines of one account, in one asset or in all."""
+
+    def __init__(self, reader: Reader, account: str, asset: str | None, holdings: Holdings) -> None:
+        self._reader, self._account, self._asset, self._holdings = reader, account, asset, holdings
+        instruments = holdings.instruments.values()
+        collected = [one for one in instruments if one.fee_account == account]
+        self._names = None if collected else (account,)
+        """One of these occurs in each wanted item. Trades do not name their fee account."""
+        traded = {name_key(one.symbol) for one in instruments if asset in (one.base_asset, one.quote_asset)}
+        self._wanted = [
+            Wanted((account,), None if asset is None else traded, (SETTLED, PAYOUTS)),
+            Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS,)),
+        ]
+        for side, symbols in (
+            (BUY, [one.symbol for one in collected if asset in (None, buyers_fee_asset(one))]),
+            (SELL, [one.symbol for one in collected if asset in (None, one.quote_asset)]),
+        ):
+            if symbols:
+                self._wanted.append(Wanted((COLLECTED,), {*map(name_key, symbols)}, (side,)))
+
+    # Lines.
+
+    def pieces(self, within: Blocks) -> Iterator[list[Line]]:
+        """The lines of each block, up to the log index of the holdings. Those of a block are in log order."""
+        for number in self._blocks(within):
+            yield [line for line in self._lines_in(number) if line.place.log_index <= self._holdings.index]
+
+    def _blocks(self, within: Blocks) -> Iterator[int]:
+        connection, newest_first = self._reader.connection, within.newest_first
+        of_each = [blocks_with(connection, self._reader.newest, wanted, within) for wanted in self._wanted]
+        small = (number for number, _ in groupby(heapq.merge(*of_each, reverse=newest_first)))
+        parts = [self._large_blocks(within), small, [_FRESH] if within.first <= _FRESH == within.last else []]
+        return chain.from_iterable(reversed(parts) if newest_first else parts)
+
+    def _large_blocks(self, within: Blocks) -> Iterable[int]:
+        return large_blocks_with(self._reader.connection, self._names, within) if self._reader.has_large_blocks else ()
+
+    def _items_in(self, number: int) -> list[bytes]:
+        connection, parts = self._reader.connection, None if self._names is None else [*map(encode_plain, self._names)]
+        return read_fresh(connection, parts) if number == _FRESH else read_block(connection, number, parts)
+
+    def _lines_in(self, number: int) -> list[Line]:
+        lines: list[Line] = []
+        instruments, assets = self._holdings.instruments, self._holdings.assets
+        for item in self._items_in(number):
+            kind, trade_id, symbol, reference = kind_of(item), None, None, None
+            if kind == TRADE and (trade := decode_trade(item)).symbol in instruments:
+                place, trade_id, symbol = Place(trade.log_index, trade.timestamp), trade.trade_id, trade.symbol
+                changes = changes_by_trade(trade, instruments[trade.symbol], assets)
+            elif kind == TRANSFERRED:
+                transfer = decode_transfer(item)
+                place, reference = Place(transfer.log_index, transfer.timestamp), transfer.reference
+                changes = changes_by_transfer(transfer)
+            elif kind == POSITION_SETTLED:
+                payout = decode_payout(item)
+                place, symbol = Place(payout.log_index, payout.timestamp), payout.symbol
+                changes = changes_by_payout(payout)
+            else:
+                continue
+            for change in changes:
+                if change.account == self._account and self._asset in (None, change.asset):
+                    lines.append(Line(place, change, trade_id, symbol, reference, number, len(lines)))
+        return lines
+
+    # Balances.
+
+    def with_balances(self, lines: Sequence[Line]) -> Generator[None, None, list[Line]]:
+        """The `lines` follow each other, oldest first."""
+        extent = self._reader.extent
+        whole_up_to = 0 if extent.removed_up_to else extent.gaps[0].after if extent.gaps else extent.index
+        whole_from = extent.complete_from if extent.index >= self._holdings.index else MAX_INTEGER
+        forward = yield from self._from_zero([*takewhile(lambda line: line.place.log_index <= whole_up_to, lines)])
+        backward = yield from self._from_now([*takewhile(lambda line: line.place.log_index >= whole_from, lines[::-1])])
+        found = []
+        for before, line in enumerate(lines):
+            after = len(lines) - 1 - before
+            found.append(
+                line._replace(balance=_agreed(line, {*forward[before : before + 1], *backward[after : after + 1]}))
+            )
+        return found
+
+    def _from_zero(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
+        """The balance after each line, in fine units. Empty if they cannot be counted."""
+        balances = (yield from self._got_in(Blocks(0, lines[0].block - 1))) if lines else None
+        if balances is None:
+            return []
+        for line in self._lines_in(lines[0].block)[: lines[0].position]:
+            balances[line.change.asset] += _amount_of(line)
+        found = []
+        for line in lines:
+            balances[line.change.asset] += _amount_of(line)
+            found.append(balances[line.change.asset])
+        return found
+
+    def _from_now(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
+        """As `_from_zero`, for lines of which the newest comes first."""
+        since = (yield from self._got_in(Blocks(lines[0].block + 1, _FRESH))) if lines else None
+        if since is None:
+            return []
+        balances = self._at_end()
+        balances.subtract(since)
+        for line in self._lines_in(lines[0].block)[lines[0].position + 1 :]:
+            balances[line.change.asset] -= _amount_of(line)
+        found = []
+        for line in lines:
+            found.append(balances[line.change.asset])
+            balances[line.change.asset] -= _amount_of(line)
+        return found
+
+    def balances_before(self, time: int, block: int) -> Generator[None, None, dict[str, Number] | None]:
+        """The balances that were not zero before `time`, by asset. None if a gap hides them, or the ways disagree.
+
+        `block` is the first one that has an item of that time or later. The holdings must not be from before `time`.
+        """
+        extent, lines = self._reader.extent, self._lines_in(block)
+        last_before, first_after = self._indexes_around(time, block)
+        counted = []
+        if not extent.removed_up_to and all(first_after <= gap.after for gap in extent.gaps):
+            got = yield from self._got_in(Blocks(0, block - 1))
+            if got is not None:
+                got.update(_sums_of(line for line in lines if line.place.timestamp < time))
+                counted.append(got)
+        if last_before >= extent.complete_from:
+            since = yield from self._got_in(Blocks(block + 1, _FRESH))
+            if since is not None:
+                since.update(_sums_of(line for line in lines if line.place.timestamp >= time))
+                counted.append(self._at_end())
+                counted[-1].subtract(since)
+        if not counted or counted[0] != counted[-1] or extent.index < self._holdings.index:
+            return None
+        balances = {}
+        for asset, amount in counted[0].items():
+            decimals = self._holdings.assets[asset].decimals
+            if (units := Number(amount, MAX_DECIMALS).to_units(decimals)) is None:
+                return None
+            balances[asset] = Number(units, decimals)
+        return {asset: balance for asset, balance in balances.items() if balance.mantissa}
+
+    def _indexes_around(self, time: int, block: int) -> tuple[int, int]:
+        """The log indexes of anybody's last item before `time`, and of the next item. 0 and MAX_INTEGER without one."""
+        connection = self._reader.connection
+        (previous,) = connection.execute("SELECT max(number) FROM blocks WHERE number < ?", (block,)).fetchone()
+        items = [] if previous is None else read_block(connection, previous)[-1:]
+        items += read_fresh(connection) if block == _FRESH else read_block(connection, block)
+        places = [*map(place_of, items)]
+        return (
+            max((place.log_index for place in places if place.timestamp < time), default=0),
+            min((place.log_index for place in places if place.timestamp >= time), default=MAX_INTEGER),
+        )
+
+    def _at_end(self) -> Counter[str]:
+        """The balances at the end of the history, which may have gone on since the question. In fine units."""
+        balances = Counter({one.asset: fine_units(*one.balance) for one in self._holdings.balances})
+        latest = (line for block in self._blocks(Blocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1])
+        balances.update(_sums_of(takewhile(lambda line: line.place.log_index > self._holdings.index, latest)))
+        return balances
+
+    def _got_in(self, within: Blocks) -> Generator[None, None, Counter[str] | None]:
+        """What the account got in these blocks, in fine units by asset. None if too many of them are large."""
+        if within.first > within.last:
+            return Counter()
+        if any(islice(self._large_blocks(within), MOST_LARGE_BLOCKS, None)):
+            return None
+        sums = Sums()
+        names = self._names or (self._account, COLLECTED)
+        for rest in add_stored_sums(self._reader.connection, sums, names, within):
+            for number in self._blocks(rest):
+                add_money(sums, self._items_in(number))
+                yield
+        return Counter(sums.in_assets(self._account, self._holdings.instruments, self._holdings.assets))
+
+
+def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
+    """The row COLLECTED of the whole history. None if it lacks a part, or has blocks without sums."""
+    if reader.extent.complete_from or reader.has_large_blocks:
+        return None
+    connection, sums = reader.connection, Sums()
+    for rest in add_stored_sums(connection, sums, (COLLECTED,), Blocks(0, _FRESH)):
+        for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL)), rest):
+            add_money(sums, read_block(connection, number))
+            yield
+    add_money(sums, read_fresh(connection))
+    return sums.row_of(COLLECTED)
+
+
+def _amount_of(line: Line) -> int:
+    return fine_units(*line.change.amount)
+
+
+def _sums_of(lines: Iterable[Line]) -> Counter[str]:
+    sums: Counter[str] = Counter()
+    for line in lines:
+        sums[line.change.asset] += _amount_of(line)
+    return sums
+
+
+def _agreed(line: Line, counted: set[int]) -> Number | None:
+    """The balance after the line, if the ways have `counted` one that the exchange can have."""
+    decimals = line.change.amount.decimals
+    units = Number(counted.pop(), MAX_DECIMALS).to_units(decimals) if len(counted) == 1 else None
+    return None if units is None or abs(units) > MAX_INTEGER else Number(units, decimals)

@@ -1,0 +1,105 @@
+"""Keeps the files of the history within their limits."""
+
+from __future__ import annotations
+
+import shutil
+from typing import Final, NamedTuple
+
+from raftbook.records.history.conversion import ADDED_PAGES
+from raftbook.records.history.messages import Settings
+from raftbook.records.history.store import CHECKPOINT_BYTES, Store
+from raftbook.vocabulary.types import DAY_NS
+
+_MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
+_WRITE_AHEAD_SHARE: Final = 4
+"""The write-ahead file gets at most a quarter of the room."""
+_SPARE_PAGES: Final = 256
+"""If the disk is full, this many pages of the file are kept free for new items."""
+_PAGES_AT_ONCE: Final = 256
+CONVERSION_STEP_BYTES: Final = 2 << 20
+"""One step of a conversion adds less than this."""
+
+
+class Needs(NamedTuple):
+    """The lowest limit, and the least free space on the disk, with which a file is converted."""
+
+    max_bytes: int
+    free_bytes: int
+
+
+class Limits:
+    """The database and SQLite's write-ahead file share `most_bytes`.
+
+    Earlier releases gave all of it to the database. It keeps that while it has their blocks, or an upgrade would remove
+    some of them.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self.write_ahead_bytes = min(_MOST_WRITE_AHEAD_BYTES, settings.most_bytes // _WRITE_AHEAD_SHARE)
+        self.checkpoint_bytes = min(CHECKPOINT_BYTES, self.write_ahead_bytes // 2)
+        self._keep_from: int | None = None
+        """Everything before this time is to be removed. None if that is done."""
+
+    def set_time(self, time: int) -> None:
+        """Let `enforce` remove what is older than `keep_days` at this time of the cluster.
+
+        The machine's own clock is never used: if it were ahead, it would delete the history for good.
+        """
+        if self._settings.keep_days:
+            self._keep_from = time - self._settings.keep_days * DAY_NS
+
+    def has_room(self, size_bytes: int = 0) -> bool:
+        """Whether the disk has room for `size_bytes` more."""
+        return shutil.disk_usage(self._settings.folder).free >= self._settings.room_bytes + size_bytes
+
+    def database_bytes(self, store: Store) -> int:
+        if store.is_converted:
+            return self._settings.most_bytes - self.write_ahead_bytes
+        return self._settings.most_bytes + ADDED_PAGES * store.page_bytes
+
+    def copy_bytes(self, store: Store) -> int:
+        """What a copy takes of the disk, with its write-ahead file."""
+        return store.size_bytes() + 2 * self.checkpoint_bytes
+
+    def needs_copy(self, store: Store) -> bool:
+        """Whether the file is too large and cannot shrink in place, so that it must be copied."""
+        return not store.can_shrink and store.size_bytes() <= self.database_bytes(store) < store.file_bytes()
+
+    def conversion_needs(self, store: Store) -> Needs:
+        """The whole converted file must fit, and leave as much room again for new items."""
+        size = store.size_bytes()
+        room = 2 * (size + store.growth_bytes() + CONVERSION_STEP_BYTES)
+        write_ahead_bytes = min(_MOST_WRITE_AHEAD_BYTES, room // (_WRITE_AHEAD_SHARE - 1) + 1)
+        return Needs(room + write_ahead_bytes, self._settings.room_bytes + room - size + 2 * self.checkpoint_bytes)
+
+    def allows(self, needs: Needs) -> bool:
+        settings = self._settings
+        return needs.max_bytes <= settings.most_bytes and needs.free_bytes <= shutil.disk_usage(settings.folder).free
+
+    def is_copy_full(self, copy: Store) -> bool:
+        """Its fresh items do not count, since they will soon be compressed."""
+        return copy.size_bytes() - copy.fresh_bytes() > self.database_bytes(copy)
+
+    def is_full(self, store: Store) -> bool:
+        is_too_large = store.size_bytes() > self.database_bytes(store)
+        return is_too_large or (store.spare_pages() < _SPARE_PAGES and not self.has_room())
+
+    def enforce(self, store: Store) -> bool:
+        """Take one step towards the limits. Returns whether there was anything to do."""
+        return (self.is_full(store) and store.remove_oldest()) or self._expire(store) or self._shrink(store)
+
+    def _expire(self, store: Store) -> bool:
+        if self._keep_from is None:
+            return False
+        if store.remove_before(self._keep_from):
+            return True
+        store.remove_candles(self._keep_from)
+        self._keep_from = None
+        return False
+
+    def _shrink(self, store: Store) -> bool:
+        if store.file_bytes() > self.database_bytes(store) and store.spare_pages() and store.can_shrink:
+            store.shrink(_PAGES_AT_ONCE)
+            return True
+        return False

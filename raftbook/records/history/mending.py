@@ -1,0 +1,71 @@
+"""Fills a gap in the middle of a history.
+
+Blocks and candles can only grow at their end. So the history is copied into a second file, with the items of another
+node in place of the gap. The first file answers questions meanwhile, and is replaced when the copy has caught up.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from raftbook.errors import SequenceGapError
+from raftbook.records.history.extent import Extent, Span, without
+from raftbook.records.history.messages import Missing
+from raftbook.records.history.questions import page_of_items
+from raftbook.records.history.store import Store
+
+
+class Mending:
+    """`copy` is an empty store like `source`. `gap` lies in a gap of `source`; if it is empty, nothing is filled."""
+
+    def __init__(self, source: Store, copy: Store, gap: Span) -> None:
+        self._source = source
+        self.copy = copy
+        self.gap = gap
+        """What the copy gets from other nodes. It gets shorter if they stop answering."""
+        copy.skip(source.extent.removed_up_to)
+
+    @property
+    def is_overtaken(self) -> bool:
+        """The limits have removed something that is not copied yet. The copy is of no use then."""
+        return self._source.extent.removed_up_to > self.copy.index
+
+    @property
+    def missing(self) -> Missing | None:
+        """What the copy needs from other nodes now."""
+        if not self.gap.after <= self.copy.index < self.gap.up_to:
+            return None
+        return Missing(self.copy.index, self.gap.up_to, len(self.copy.begun), is_urgent=False)
+
+    def supplied(self, page: tuple[int, list[bytes]] | None) -> None:
+        """Take in the page that is `missing`. If no node has it, the rest of the gap stays."""
+        try:
+            if page is not None:
+                self.copy.add_page(*page)
+                return
+        except SequenceGapError:
+            pass
+        self.gap = Span(self.gap.after, self.copy.index)
+        self.copy.skip(self.copy.index)
+
+    def step(self) -> bool:
+        """Copy a page, unless one is `missing`. Returns whether the copy can replace the source."""
+        source, copy = self._source, self.copy
+        while not copy.is_packed:
+            copy.pack()
+        if self.missing is not None:
+            return False
+        up_to = self.gap.after if copy.index < self.gap.after else source.index
+        with closing(source.connect()) as reader:
+            steps = page_of_items(reader, copy.index, up_to, len(copy.begun))
+            try:
+                while True:
+                    next(steps)
+            except StopIteration as end:
+                copy.add_page(*end.value, may_have_gaps=True)
+        if copy.index < source.index or self.missing is not None:
+            return False
+        gaps = without(source.extent.gaps, self.gap)
+        extent = Extent(source.index, source.extent.removed_up_to, gaps)
+        copy.succeed(source, extent.removed(copy.extent.removed_up_to))
+        return True

@@ -1,0 +1,208 @@
+"""What a node and the process of its history say to each other.
+
+A frame is the length of a message, in four bytes, and the message as MessagePack.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Raw, Struct
+
+from raftbook.records.history.questions import Items, Question
+from raftbook.records.history.selection import items_of
+
+_LENGTH_BYTES: Final = 4
+
+
+class Settings(Struct, frozen=True):
+    """`folder` is that of the database. It takes up to `most_bytes`, and leaves `room_bytes` free on its disk.
+
+    What is older than `keep_days` is removed; 0 keeps it.
+    """
+
+    folder: str
+    is_durable: bool
+    most_bytes: int
+    room_bytes: int
+    keep_days: int
+
+
+# --- From the node ----------------------------------------------------------------------------------------------------
+
+
+class Told(Struct, frozen=True, array_like=True, tag=1):
+    """What the entries after log index `after` and up to `index` led to (vocabulary.execution.EntryResult).
+
+    `digest` is the digest chain at `index`. `has_changes` says that the entries have items.CHANGES_LEVEL.
+    """
+
+    after: int
+    index: int
+    digest: bytes
+    event_count: int
+    events: bytes
+    filled_count: int
+    filled: bytes
+    has_changes: bool = False
+
+    def items(self) -> list[bytes]:
+        return items_of(self.events, self.event_count, self.filled, self.filled_count, has_changes=self.has_changes)
+
+
+class Ask(Struct, frozen=True, array_like=True, tag=2):
+    """The answer has the same `number`. It knows all that was told before."""
+
+    number: int
+    question: Question
+
+
+class Sync(Struct, frozen=True, array_like=True, tag=3):
+    """Say `Synced` when all that was told is on the disk. A snapshot is to be used at `index`.
+
+    `digest` is the digest chain there; empty if that is not known.
+    """
+
+    index: int
+    digest: bytes
+
+
+class Supply(Struct, frozen=True, array_like=True, tag=4):
+    """The items that the node has found for the request `missing`."""
+
+    missing: Missing
+    items: Items
+
+
+class Confirmed(Struct, frozen=True, array_like=True, tag=5):
+    """The file that was `Found` is the history of this node's log."""
+
+    found: Found
+
+
+class Witness(NamedTuple):
+    """The history of this node's log has an item of this `time` that contains the bytes `part`."""
+
+    time: int
+    part: bytes
+
+
+class Evidence(Struct, frozen=True, array_like=True, tag=6):
+    """What the node knows of its log. It sends this if it cannot confirm the file that was `Found`.
+
+    `beginnings` are the log index and the digest of each state that it has started from or got as a snapshot. It tells
+    all that follows the last one. `witnesses` are from its state, the newest first. If it `is_final`, no `Confirmed`
+    will follow. Otherwise the node has not applied its log as far as the file goes.
+    """
+
+    found: Found
+    beginnings: list[tuple[int, bytes]]
+    witnesses: list[Witness]
+    is_final: bool
+    may_have_steps: bool = False
+    """Whether schedules are in use."""
+
+
+class AgreedTime(Struct, frozen=True, array_like=True, tag=7):
+    """The time on the cluster's agreed clock, in nanoseconds. The history counts `keep_days` back from it."""
+
+    time: int
+
+
+class Forget(Struct, frozen=True, array_like=True, tag=8):
+    """Nobody waits for the answer with this `number` any more."""
+
+    number: int
+
+
+FromNode = Told | Ask | Forget | Sync | Supply | Confirmed | Evidence | AgreedTime
+
+# --- From the process -------------------------------------------------------------------------------------------------
+
+
+class Answered(Struct, frozen=True, array_like=True, tag=1):
+    number: int
+    answer: Raw
+
+
+class Kept(Struct, frozen=True, array_like=True, tag=5):
+    """The node need not tell again what it told up to `index`."""
+
+    index: int
+
+
+class Synced(Struct, frozen=True, array_like=True, tag=2):
+    """All up to `index` is on the disk."""
+
+    index: int
+
+
+class Found(Struct, frozen=True, array_like=True, tag=6):
+    """The file that was opened ends at `index`. The digest chain was `digest` there; empty if that is not known.
+
+    `time` is that of its newest item. The process answers nothing until it knows how much of the file is right.
+    """
+
+    index: int
+    digest: bytes
+    time: int
+
+
+class Missing(Struct, frozen=True, array_like=True, tag=3):
+    """The history wants what came after `after` and up to `up_to`. It has the first `offset` items.
+
+    If this `is_urgent`, it answers nothing until it gets a `Supply`. Otherwise it has gone on without it.
+    """
+
+    after: int
+    up_to: int
+    offset: int
+    is_urgent: bool = True
+
+
+class Notice(Struct, frozen=True, array_like=True, tag=7):
+    """A warning for the node to log."""
+
+    event: str
+    details: dict[str, int | str]
+
+
+class Trouble(Struct, frozen=True, array_like=True, tag=4):
+    """Why the history does not work for now; empty when it works again."""
+
+    reason: str
+
+
+FromHistory = Answered | Kept | Synced | Found | Missing | Notice | Trouble
+
+# --- Frames -----------------------------------------------------------------------------------------------------------
+
+encode: Final = msgspec.msgpack.Encoder().encode
+decode_from_node: Final = msgspec.msgpack.Decoder(FromNode).decode
+decode_from_history: Final = msgspec.msgpack.Decoder(FromHistory).decode
+
+
+def frame(message: FromNode | FromHistory) -> bytes:
+    body = encode(message)
+    return len(body).to_bytes(_LENGTH_BYTES, "big") + body
+
+
+class Frames:
+    """Takes bytes as they come, and gives the bodies of whole frames."""
+
+    def __init__(self) -> None:
+        self._waiting = bytearray()
+
+    def feed(self, data: bytes) -> Iterator[bytes]:
+        waiting = self._waiting
+        waiting += data
+        at = 0
+        while len(waiting) >= at + _LENGTH_BYTES:
+            end = at + _LENGTH_BYTES + int.from_bytes(waiting[at : at + _LENGTH_BYTES], "big")
+            if len(waiting) < end:
+                break
+            yield bytes(waiting[at + _LENGTH_BYTES : end])
+            at = end
+        del waiting[:at]

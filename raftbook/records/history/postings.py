@@ -1,0 +1,323 @@
+"""Notes in which blocks each account, symbol and order occurs. Pure.
+
+The notes are rows. A row has a name, and is a list of postings. A posting has 32 bits: a key, a class and the place of
+a block, which is its position in its section (sections.py).
+
+| name of the row | key | class |
+|---|---|---|
+| an account or ANYBODY | a hash of the symbol | TRADES, SETTLED, LISTS, PAYOUTS, or ended orders by status and side |
+| the same | a hash of the asset | TRANSFERS |
+| COLLECTED | a hash of the symbol | the side that paid or got a fee |
+| `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
+
+An order is "young" in the section in which it was accepted, and "old" in all later sections.
+
+Nearly every block that a search finds in these rows has an answer. One exception is two symbols with the same hash.
+Rows are plain bytes, since an object for each posting would take longer than all the rest of writing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+from zlib import crc32
+
+from librt.strings import BytesWriter, read_i32_le, write_i32_le
+
+from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_payout, decode_transfer, head_of
+from raftbook.records.history.money.movements import changes_by_payout, changes_by_transfer
+from raftbook.records.history.money.sums import COLLECTED, Sums
+from raftbook.records.history.selection import Fields, order_id_in
+from raftbook.vocabulary.codes import (
+    BUY,
+    FILLED,
+    NONE,
+    ORDER_ACCEPTED,
+    ORDER_ACTIVATED,
+    ORDER_CANCELED,
+    ORDER_FILLED,
+    ORDER_REPLACED,
+    ORDER_TRIGGERED,
+    POSITION_SETTLED,
+    SELL,
+    TRADE,
+    TRANSFERRED,
+)
+from raftbook.vocabulary.event_bytes import kind_of
+from raftbook.vocabulary.types import MAX_INTEGER
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.market_data.minutes import Minutes
+
+_POSTING_BYTES: Final = 4
+_PLACE_BITS: Final = 10
+_CLASS_BITS: Final = 4
+_KEY_BITS: Final = 17
+_KEY_SHIFT: Final = _CLASS_BITS + _PLACE_BITS
+_PLACE_MASK: Final = (1 << _PLACE_BITS) - 1
+_CLASS_MASK: Final = (1 << _CLASS_BITS) - 1
+_KEY_MASK: Final = (1 << _KEY_BITS) - 1
+PLACES: Final = 1 << _PLACE_BITS
+
+ORDER: Final = 0
+TRADES: Final = 1
+TRANSFERS: Final = 2
+LISTS: Final = 3
+SETTLED: Final = 4
+"""Trades that were backed by money. TRADES are the others. Ended orders have the classes from 5 to 12."""
+PAYOUTS: Final = 15
+
+ANYBODY: Final = "*"
+YOUNG: Final = "!"
+"""The names of the rows of young orders begin with this. They sort before all other names."""
+_ORDER_BITS: Final = 8
+_ORDER_MASK: Final = (1 << _ORDER_BITS) - 1
+
+
+def class_of_ends(status: int, side: int) -> int:
+    return 2 * status + side
+
+
+def name_key(name: str) -> int:
+    """The key of a symbol or an asset."""
+    return crc32(name.encode()) & _KEY_MASK
+
+
+def order_key(order_id: i64) -> i64:
+    return order_id & _ORDER_MASK
+
+
+def young_row(order_id: int) -> str:
+    """The row of an order in the section in which it was accepted."""
+    return f"{YOUNG}{order_id >> _ORDER_BITS}"
+
+
+def old_row(order_id: int) -> str:
+    """The row of an order in all later sections."""
+    return f"#{order_id >> _ORDER_BITS}"
+
+
+def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
+    """The places of the postings with one of the keys (None: any), and a class whose bit is set in `classes`."""
+    places: list[int] = []
+    last: i64 = NONE
+    at: i64
+    for at in range(0, len(row) - _POSTING_BYTES + 1, _POSTING_BYTES):
+        signed: int = read_i32_le(row, at)
+        posting: i64 = signed
+        tag = posting >> _PLACE_BITS
+        if classes >> (tag & _CLASS_MASK) & 1 and (keys is None or tag >> _CLASS_BITS in keys):
+            place = posting & _PLACE_MASK
+            if place != last:
+                last = place
+                places.append(place)
+    return places
+
+
+def summary_of(row: bytes, place: i64) -> bytes:
+    """One posting with this place for each key and class of the row."""
+    out = BytesWriter()
+    at: i64
+    tags: set[int] = set()
+    for at in range(0, len(row) - _POSTING_BYTES + 1, _POSTING_BYTES):
+        posting: int = read_i32_le(row, at)
+        tags.add(posting >> _PLACE_BITS)
+    for tag in tags:
+        posting = tag << _PLACE_BITS | int(place)
+        write_i32_le(out, posting)
+    return out.getvalue()
+
+
+def orders_changed_by(item: bytes) -> list[int]:
+    """The ids of the orders, if the item is a change."""
+    kind: i64 = kind_of(item)
+    if kind == PREVENTED:
+        match = decode_match(item)
+        return [match.taker_order_id, match.maker_order_id]
+    return [order_id_in(item)] if kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED) else []
+
+
+def add_money(sums: Sums, items: list[bytes]) -> None:
+    """Add the trades, transfers and payouts among these items."""
+    fields = Fields()
+    for item in items:
+        kind: i64 = kind_of(item)
+        if kind == TRADE:
+            fields.read_trade(item)
+            if fields.is_settled:
+                _add_trade(sums, fields)
+        elif kind == TRANSFERRED:
+            sums.add_changes(changes_by_transfer(decode_transfer(item)))
+        elif kind == POSITION_SETTLED:
+            sums.add_changes(changes_by_payout(decode_payout(item)))
+
+
+def _add_trade(sums: Sums, trade: Fields) -> None:
+    quantity: int = trade.quantity
+    if trade.side == SELL:
+        quantity = -quantity
+    sums.add_fill(trade.account, trade.symbol, quantity, trade.price, trade.fee, trade.closed)
+    sums.add_fill(trade.maker_account, trade.symbol, -quantity, trade.price, trade.maker_fee, trade.maker_closed)
+
+
+@final
+class _Row:
+    __slots__ = ("ended", "postings", "traded")
+
+    def __init__(self) -> None:
+        self.postings = BytesWriter()
+        self.traded: int = NONE
+        self.ended: int = NONE
+        """The last posting of a trade, and that of an ended order. They are kept so as not to write them twice."""
+
+
+@final
+class Postings:
+    """The rows and the `sums` of up to PLACES blocks. The block with the number `first` has place 0."""
+
+    def __init__(self, first: int) -> None:
+        self.first = first
+        self.block_count = 0
+        self.last_trade_id: i64 = 0
+        """0 if these blocks have no trade."""
+        self.sums = Sums()
+        self._fields = Fields()
+        self._fees: set[int] = set()
+        """The postings for COLLECTED of the block at work."""
+        self._rows: dict[str, _Row] = {}
+        self._young_from: int = MAX_INTEGER
+        """The first order that was accepted in these blocks."""
+        self._order_rows: dict[int, BytesWriter] = {}
+        """The rows of orders again. Their key here is a number, which is faster to compute than a name."""
+        self._symbol_bits: dict[str, int] = {}
+        """The key of each symbol and asset, shifted to its bits in a posting."""
+
+    def names(self) -> list[str]:
+        return sorted(self._rows)
+
+    def row(self, name: str) -> bytes:
+        row = self._rows.get(name)
+        return b"" if row is None else row.postings.getvalue()
+
+    def add_block(self, items: list[bytes], minutes: Minutes) -> int | None:
+        """Note the next block, and add its trades to `minutes`. Returns the first order id that it accepted."""
+        place, fields, rows = self.block_count, self._fields, self._rows
+        assert place < PLACES, "a section is full"
+        first_order_id: int | None = None
+        of_anybody: set[int] = set()
+        order_ids: list[int] = []
+        symbol, bits = "", place
+        for item in items:
+            kind: i64 = kind_of(item)
+            if kind == TRADE:
+                fields.read_trade(item)
+                self.last_trade_id = fields.trade_id
+                if fields.symbol != symbol:
+                    symbol, bits = fields.symbol, self._bits_of(fields.symbol) | place
+                minutes.add(
+                    symbol, fields.timestamp, fields.trade_id, fields.price, fields.quantity, is_bought=fields.is_bought
+                )
+                posting = self._note_money(bits) if fields.is_settled else bits | TRADES << _PLACE_BITS
+                for account in (fields.maker_account, fields.account):
+                    row = rows.get(account) or self._row(account)
+                    if row.traded != posting:
+                        row.traded = posting
+                        write_i32_le(row.postings, posting)
+                order_ids.append(fields.maker_order_id)
+                order_ids.append(fields.order_id)
+            elif kind in (ORDER_FILLED, ORDER_CANCELED):
+                if kind == ORDER_CANCELED:
+                    fields.read_order(item)
+                    if fields.symbol != symbol:
+                        symbol, bits = fields.symbol, self._bits_of(fields.symbol) | place
+                    account, item_class = fields.account, class_of_ends(fields.status, fields.side)
+                    order_ids.append(fields.order_id)
+                elif order_id_in(item) == fields.order_id:  # `fields` still has the trade that filled it.
+                    account, item_class = fields.account, class_of_ends(FILLED, fields.side)
+                else:
+                    account, item_class = fields.maker_account, class_of_ends(FILLED, BUY + SELL - fields.side)
+                posting = bits | item_class << _PLACE_BITS
+                row = rows.get(account) or self._row(account)
+                if row.ended != posting:
+                    row.ended = posting
+                    write_i32_le(row.postings, posting)
+            elif kind in (ORDER_ACCEPTED, TRANSFERRED, POSITION_SETTLED):
+                posting = self._note_list(item, place) if kind == ORDER_ACCEPTED else self._note_payment(item, place)
+            else:
+                if kind == ACCEPTED and first_order_id is None:
+                    first_order_id = head_of(item).number
+                order_ids += orders_changed_by(item)
+                continue
+            of_anybody.add(posting)
+        self._young_from = min(self._young_from, first_order_id or MAX_INTEGER)
+        self._end_block(of_anybody, order_ids)
+        return first_order_id
+
+    def _end_block(self, of_anybody: set[int], order_ids: list[int]) -> None:
+        self._note(ANYBODY, of_anybody)
+        self._note(COLLECTED, self._fees)
+        self._fees.clear()
+        self._note_orders(order_ids, self.block_count)
+        self.block_count += 1
+
+    def _note_money(self, bits: int) -> int:
+        """Of the trade that was just read. `bits` are its key and its place. Returns the posting."""
+        trade = self._fields
+        _add_trade(self.sums, trade)
+        side: int = trade.side
+        if trade.fee:
+            self._fees.add(bits | side << _PLACE_BITS)
+        if trade.maker_fee:
+            self._fees.add(bits | (BUY + SELL - side) << _PLACE_BITS)
+        return bits | SETTLED << _PLACE_BITS
+
+    def _note_payment(self, item: bytes, place: int) -> int:
+        """A transfer or a payout. Returns the posting."""
+        if kind_of(item) == POSITION_SETTLED:
+            payout = decode_payout(item)
+            self.sums.add_changes(changes_by_payout(payout))
+            posting = self._bits_of(payout.symbol) | PAYOUTS << _PLACE_BITS | place
+            self._note(payout.account, {posting})
+            return posting
+        transfer = decode_transfer(item)
+        self.sums.add_changes(changes_by_transfer(transfer))
+        posting = self._bits_of(transfer.asset) | TRANSFERS << _PLACE_BITS | place
+        for account in {transfer.account, transfer.to_account or transfer.account}:
+            self._note(account, {posting})
+        return posting
+
+    def _note_list(self, item: bytes, place: int) -> int:
+        """Returns the posting."""
+        self._fields.read_order(item)
+        posting = self._bits_of(self._fields.symbol) | LISTS << _PLACE_BITS | place
+        self._note(self._fields.account, {posting})
+        return posting
+
+    def _row(self, name: str) -> _Row:
+        row = self._rows.get(name)
+        if row is None:
+            row = self._rows[name] = _Row()
+        return row
+
+    def _note(self, name: str, postings: set[int]) -> None:
+        if postings:
+            row = self._row(name).postings
+            for posting in postings:
+                write_i32_le(row, posting)
+
+    def _bits_of(self, symbol: str) -> int:
+        bits = self._symbol_bits.get(symbol)
+        if bits is None:
+            bits = self._symbol_bits[symbol] = name_key(symbol) << _KEY_SHIFT
+        return bits
+
+    def _note_orders(self, order_ids: list[int], place: int) -> None:
+        rows, young_from = self._order_rows, self._young_from
+        for order_id in order_ids:
+            number = order_id >> _ORDER_BITS if order_id < young_from else ~(order_id >> _ORDER_BITS)
+            row = rows.get(number)
+            if row is None:
+                row = rows[number] = self._row(young_row(order_id) if number < 0 else old_row(order_id)).postings
+            posting = (order_id & _ORDER_MASK) << _KEY_SHIFT | place  # The class ORDER is 0.
+            write_i32_le(row, posting)

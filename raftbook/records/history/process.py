@@ -1,0 +1,567 @@
+"""The process that keeps a node's history. The node's loop only hands over what its log led to.
+
+It reads all that comes at once, and does the rest a little at a time: searching, removing what is too old, and work
+on the index. It ends when the node does.
+
+| what happens | what it does |
+|---|---|
+| the disk is full, or another program has locked the file | it tells the node, and tries again every second |
+| the file is damaged or deleted | it begins a new one |
+| it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
+| an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
+| a part of the log is missing | it asks other nodes, and keeps what follows on disk if there is room |
+| no other node has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import select
+import signal
+import socket
+import sqlite3
+import sys
+import time
+from collections import deque
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.errors import SequenceGapError
+from raftbook.records.history.confirmation import Doubt
+from raftbook.records.history.extent import Span
+from raftbook.records.history.items import place_of
+from raftbook.records.history.limits import Limits
+from raftbook.records.history.mending import Mending
+from raftbook.records.history.messages import (
+    AgreedTime,
+    Answered,
+    Ask,
+    Confirmed,
+    Forget,
+    Found,
+    Frames,
+    FromHistory,
+    Kept,
+    Missing,
+    Notice,
+    Settings,
+    Supply,
+    Sync,
+    Synced,
+    Told,
+    Trouble,
+    decode_from_node,
+    encode,
+    frame,
+)
+from raftbook.records.history.questions import Items, Steps, answer
+from raftbook.records.history.spool import Spool
+from raftbook.records.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
+
+_COPY_NAME: Final = "copy.sqlite"
+_RECEIVED_BYTES: Final = 1 << 20
+_WAIT_S: Final = 1.0
+"""Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
+_TURN_S: Final = 0.02
+"""For all searches together, until the next look at what has come."""
+_GIVE_UP_S: Final = 60.0
+"""Nobody waits so long for an answer."""
+_AWAIT_LOG_S: Final = 1.0
+"""How long a question waits for the log to reach the end of the file. Then the file is cut back to the log."""
+_ASK_AGAIN_S: Final = 2.0
+"""The pause between two requests to other nodes for a gap."""
+_MEND_AGAIN_S: Final = 60.0
+"""The pause after a copy that has failed or has filled no gap."""
+_TIDY_AGAIN_S: Final = 60.0
+"""The pause after work on the index has found no room."""
+_MOST_SEARCHES: Final = 64
+"""At a time, since each takes up to 2 MB for its connection. Further questions wait."""
+_NICENESS: Final = 10
+"""Where processors are scarce, the node has them first."""
+
+
+class _Asked(NamedTuple):
+    ask: Ask
+    at: float
+
+
+class _Search(NamedTuple):
+    asked: _Asked
+    steps: Steps[object]
+    reader: Reader
+
+
+class HistoryProcess:
+    def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int) -> None:
+        self._connection = connection
+        self._settings = settings
+        self._limits = Limits(settings)
+        self._path = Path(settings.folder) / HISTORY_NAME
+        self._copy_path = self._path.with_name(_COPY_NAME)
+        self._node_process_id = node_process_id
+        self._frames = Frames()
+        self._received: deque[bytes] = deque()
+        """Messages that were read, and not carried out yet."""
+        self._asked: deque[_Asked] = deque()
+        self._searches: deque[_Search] = deque()
+        self._told_index = 0
+        self._doubt: Doubt | None = None
+        self._missing: Missing | None = None
+        """What other nodes are asked for."""
+        self._later = Spool(settings.folder)
+        """Entries that came from the node while the history was held up."""
+        self._mending: Mending | None = None
+        self._mends_at = 0.0
+        self._gaps_asked = 0
+        self._tidies_at = 0.0
+        self._conversion_notice = ""
+        self._trouble = ""
+        self._is_busy = True
+        self._looked_at = 0.0
+        self._store: Store | None = None
+        self._file_id = 0
+
+    def run(self) -> None:
+        """Returns when the node has ended."""
+        while self._receive():
+            self._is_busy = True
+            try:
+                with refusing_damage():
+                    self._is_busy = self._work()
+            except sqlite3.OperationalError as error:
+                self._tell_trouble(f"{error}: {self._path}")
+            except OSError as error:
+                self._tell_trouble(f"{error.strerror}: {self._path}")
+            except DamagedFileError:
+                self._remove()
+            else:
+                self._tell_trouble("")
+        self._close()
+        self._later.close()
+
+    def _send(self, message: FromHistory) -> None:
+        self._connection.sendall(frame(message))
+
+    def _tell_trouble(self, reason: str) -> None:
+        if reason and self._mending is not None:
+            self._stop_mending(_MEND_AGAIN_S)  # The copy may be what has filled the disk.
+        if reason != self._trouble:
+            self._trouble = reason
+            self._send(Trouble(reason))
+
+    def _receive(self) -> bool:
+        """Read what has come. If there is nothing else to do, wait for it. False when the node has ended."""
+        end_if_orphaned(self._node_process_id)
+        if self._trouble:
+            # The node keeps what it says meanwhile.
+            time.sleep(_WAIT_S)
+            return True
+        if not select.select([self._connection], [], [], 0.0 if self._is_busy else _WAIT_S)[0]:
+            return True
+        data = self._connection.recv(_RECEIVED_BYTES)
+        self._received.extend(self._frames.feed(data))
+        return bool(data or self._received)
+
+    @property
+    def _is_held_up(self) -> bool:
+        """Whether the history can neither go on nor answer."""
+        return self._doubt is not None or (self._missing is not None and self._missing.is_urgent)
+
+    def _work(self) -> bool:
+        """Do the next thing. Returns whether there may be more to do.
+
+        Whatever raises sqlite3.Error has done nothing, and is done again.
+        """
+        store = self._opened()
+        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes:
+            # SQLite keeps all that is written while a search runs. So nothing more is written until they have ended.
+            if self._searches:
+                self._search()
+                return True
+            store.checkpoint()
+        if self._received:
+            self._carry_out(store, self._received[0])
+            self._received.popleft()
+            return True
+        if self._doubt is not None:
+            return self._missing is None and self._settle(store, self._doubt)
+        is_trimming = self._trim(store)
+        if self._later and not self._is_held_up:
+            self._take_later(store)
+        elif self._is_held_up:
+            self._search()
+            return is_trimming or bool(self._searches)
+        else:
+            while self._asked and len(self._searches) < _MOST_SEARCHES:
+                self._begin_search(store, self._asked[0])
+                self._asked.popleft()
+            self._search()
+            return is_trimming or self._tidy(store) | self._mend(store) or bool(self._searches or self._asked)
+        return True
+
+    def _trim(self, store: Store) -> bool:
+        """Work towards the limits for a while. Returns whether there is more to do."""
+        if self._mending is not None and not self._limits.has_room():
+            self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
+        until = time.monotonic() + _TURN_S
+        while self._limits.enforce(store):
+            if time.monotonic() > until:
+                return True
+        if _size_of(self._path) > self._limits.database_bytes(store) >= store.file_bytes():
+            store.checkpoint()
+        return False
+
+    def _tidy(self, store: Store) -> bool:
+        """Take one step of work on the index. Returns whether there may be more to do."""
+        now = time.monotonic()
+        if now < self._tidies_at:
+            return False
+        self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
+        if not store.is_packed:
+            store.pack()
+        elif store.is_converted or self._searches or self._mending is not None:
+            self._tidies_at = now
+            return False
+        elif self._limits.allows(needs := self._limits.conversion_needs(store)):
+            self._tell_of_conversion("the history of an earlier release is being converted")
+            if store.convert():
+                self._tell_of_conversion("the history is converted")
+        else:
+            fix = "raise max_bytes in [history] to this value, and have free_bytes free on the disk"
+            self._tell_of_conversion(
+                "the conversion of the history waits for room; nothing is lost", **needs._asdict(), fix=fix
+            )
+            return False
+        self._tidies_at = now
+        return True
+
+    def _tell_of_conversion(self, event: str, **details: int | str) -> None:
+        if event != self._conversion_notice:
+            self._conversion_notice = event
+            self._send(Notice(event, details))
+
+    # The file.
+
+    def _opened(self) -> Store:
+        now = time.monotonic()
+        if self._store is not None and now - self._looked_at > _WAIT_S:
+            self._looked_at = now
+            if not self._path.exists() or self._path.stat().st_ino != self._file_id:
+                self._remove()
+        if self._store is not None:
+            return self._store
+        _delete(self._copy_path)
+        store = self._open(self._path)
+        try:
+            last = store.last_place()
+            self._file_id = self._path.stat().st_ino
+        except BaseException:
+            store.close()
+            raise
+        self._store = store
+        if store.index:
+            self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp))
+            self._send(self._doubt.found)
+        else:
+            self._go_on(store)
+        return store
+
+    def _open(self, path: Path, like: Store | None = None) -> Store:
+        return Store(
+            path, is_durable=self._settings.is_durable, checkpoint_bytes=self._limits.checkpoint_bytes, like=like
+        )
+
+    def _close(self) -> None:
+        """Searches under way begin again in the next file."""
+        for search in self._searches:
+            search.reader.close()
+            self._asked.append(search.asked)
+        self._searches.clear()
+        self._stop_mending(0.0)
+        if self._store is not None:
+            self._store.close()
+        self._store = self._missing = self._doubt = None
+
+    def _remove(self) -> None:
+        """Begin anew: other nodes have what was in it."""
+        self._close()
+        _delete(self._path)
+
+    def _settle(self, store: Store, doubt: Doubt) -> bool:
+        """Drop what the log does not confirm. Returns False if it must wait for more evidence."""
+        now = time.monotonic()
+        while self._asked and now > self._asked[0].at + _GIVE_UP_S:
+            self._asked.popleft()
+        verdict = doubt.verdict(store, is_awaited=bool(self._asked) and now >= self._asked[0].at + _AWAIT_LOG_S)
+        if verdict is None:
+            return False
+        last = store.last_place()
+        if isinstance(verdict, Missing):
+            self._ask_for(verdict)
+        elif verdict == 0 and last is not None:
+            # It may be the only copy of another log's history.
+            aside = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
+            store.checkpoint()
+            self._close()
+            self._path.rename(aside)
+            _delete(self._path)
+            event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
+            self._send(Notice(event, {"file": str(aside), "fix": "delete this file if you do not need it"}))
+        else:
+            store.cut(verdict)
+            if last is not None and last.log_index > verdict:
+                details: dict[str, int | str] = {"index": verdict, "was_at": doubt.found.index}
+                self._send(Notice("the history is cut back to what the log confirms", details))
+            self._go_on(store)
+        return True
+
+    def _go_on(self, store: Store) -> None:
+        """Accept the file as confirmed. Ask other nodes for entries that this node will not send again."""
+        self._doubt = self._missing = None
+        if store.index < self._told_index and not self._later:
+            self._miss(store, self._told_index)
+
+    # What the node says.
+
+    def _carry_out(self, store: Store, body: bytes) -> None:
+        message = decode_from_node(body)
+        doubt = self._doubt
+        if isinstance(message, Told):
+            self._hear(store, message, body)
+        elif isinstance(message, Ask):
+            self._asked.append(_Asked(message, time.monotonic()))
+        elif isinstance(message, Forget):
+            self._forget(message.number)
+        elif isinstance(message, AgreedTime):
+            self._limits.set_time(message.time)
+        elif isinstance(message, Supply):
+            if message.missing == self._missing:
+                self._take_supply(store, message.missing, message.items)
+        elif isinstance(message, Sync):
+            if doubt is None and message.digest and message.index <= store.index:
+                store.mark(message.index, message.digest)
+            store.sync()
+            self._send(Synced(min(message.index, store.index) if doubt is None else 0))
+        elif doubt is not None and message.found == doubt.found:
+            if isinstance(message, Confirmed):
+                self._go_on(store)
+            else:
+                doubt.weigh(store, message)
+
+    def _hear(self, store: Store, told: Told, body: bytes) -> None:
+        if self._doubt is not None:
+            self._doubt.told(store, told)
+        if self._is_held_up and self._doubt is None and not self._limits.has_room():
+            self._later.clear()  # Other nodes have this as well.
+        elif self._is_held_up or self._later or told.after > store.index:
+            self._later.put(body)
+        else:
+            self._take(store, told)
+        self._told_index = told.index
+        self._send(Kept(told.index))
+
+    def _take_later(self, store: Store) -> None:
+        told = decode_from_node(self._later.first())
+        assert isinstance(told, Told)
+        if told.after > store.index:
+            self._miss(store, told.after)
+        else:
+            self._take(store, told)
+            self._later.remove_first()
+
+    def _take(self, store: Store, told: Told) -> None:
+        if told.index > store.index:
+            items = told.items()
+            if told.after < store.index:
+                # The node has started again, and repeats some entries.
+                items = [item for item in items if place_of(item).log_index > store.index]
+            store.add(told.index, items, told.digest)
+        elif told.after == told.index and told.digest:
+            store.mark(told.index, told.digest)
+
+    # What other nodes have.
+
+    def _ask_for(self, missing: Missing) -> None:
+        self._missing = missing
+        self._send(missing)
+
+    def _miss(self, store: Store, up_to: int) -> None:
+        """Ask other nodes for the entries up to `up_to`, and wait for them."""
+        self._ask_for(Missing(store.index, up_to, len(store.begun)))
+
+    def _take_supply(self, store: Store, missing: Missing, items: Items) -> None:
+        try:
+            found = decompress(items.items, items.item_count)
+        except (ValueError, IndexError):  # The page is damaged, and not this file.
+            found, items = [], Items(missing.up_to + 1, missing.up_to, 0, b"")
+        is_next = items.complete_from <= missing.after + 1
+        if self._doubt is not None:
+            self._doubt.supplied(store, found if is_next else [])
+            self._missing = None
+        elif missing.is_urgent:
+            try:
+                if is_next:
+                    store.add_page(items.through, found)
+                else:
+                    store.skip(min(items.complete_from - 1, missing.up_to), found)
+            except SequenceGapError:
+                store.skip(missing.up_to)
+            if store.index < missing.up_to:
+                self._miss(store, missing.up_to)
+            else:
+                self._go_on(store)
+        else:
+            self._missing = None
+            if self._mending is not None:
+                self._mending.supplied((items.through, found) if is_next else None)
+            elif is_next:
+                self._begin_mending(store, Span(missing.after, missing.up_to))
+            elif items.complete_from <= missing.up_to:
+                self._ask_for(Missing(items.complete_from - 1, missing.up_to, 0, is_urgent=False))
+
+    # Gaps.
+
+    def _mend(self, store: Store) -> bool:
+        """Ask for one gap after the other, and fill one that another node has. Returns whether there is more to do."""
+        mending, gaps = self._mending, store.extent.gaps
+        if self._missing is not None:
+            return False
+        if mending is None:
+            if time.monotonic() < self._mends_at:
+                return False
+            self._mends_at = time.monotonic() + _ASK_AGAIN_S
+            if self._limits.needs_copy(store):
+                self._begin_mending(store, Span(0, 0))
+            if gaps and self._mending is None:
+                self._gaps_asked += 1
+                self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False))
+        elif mending.is_overtaken:
+            self._stop_mending(_ASK_AGAIN_S)
+        elif self._limits.is_copy_full(mending.copy) and mending.copy.remove_oldest():
+            pass
+        elif mending.step():
+            self._replace_file(mending)
+        elif mending.missing is not None:
+            self._ask_for(mending.missing)
+        return self._mending is not None
+
+    def _begin_mending(self, store: Store, gap: Span) -> None:
+        size_bytes = self._limits.copy_bytes(store)
+        if self._limits.has_room(size_bytes):
+            self._mending = Mending(store, self._open(self._copy_path, like=store), gap)
+        else:
+            self._mends_at = time.monotonic() + _MEND_AGAIN_S
+            event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
+            self._send(Notice(event, {"size_bytes": size_bytes, "fix": "free some space on the disk"}))
+
+    def _stop_mending(self, pause_s: float) -> None:
+        if self._mending is not None:
+            self._mending.copy.close()
+            self._mending = None
+            _delete(self._copy_path)
+        if self._missing is not None and not self._missing.is_urgent:
+            self._missing = None
+        self._mends_at = time.monotonic() + pause_s
+
+    def _replace_file(self, mending: Mending) -> None:
+        assert self._store is not None
+        mending.copy.checkpoint()  # This syncs it.
+        self._store.checkpoint()
+        mending.copy.close()
+        self._mending = None
+        self._close()
+        _delete(self._path, endings=("-wal", "-shm"))
+        self._copy_path.replace(self._path)
+        folder = os.open(self._path.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+        self._file_id = self._path.stat().st_ino
+        self._store = self._open(self._path)
+        if mending.gap.after < mending.gap.up_to:
+            self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
+        else:
+            self._mends_at = time.monotonic() + _MEND_AGAIN_S
+
+    # Searches.
+
+    def _begin_search(self, store: Store, asked: _Asked) -> None:
+        if time.monotonic() > asked.at + _GIVE_UP_S:
+            return
+        reader = store.connect()
+        self._searches.append(_Search(asked, answer(reader, asked.ask.question), reader))
+
+    def _forget(self, number: int) -> None:
+        self._asked = deque(asked for asked in self._asked if asked.ask.number != number)
+        for search in [search for search in self._searches if search.asked.ask.number == number]:
+            self._searches.remove(search)
+            search.reader.close()
+
+    def _search(self) -> None:
+        """Each search has its turn."""
+        until = time.monotonic() + _TURN_S
+        while self._searches and (now := time.monotonic()) < until:
+            search = self._searches.popleft()  # If it fails, it is not tried again.
+            try:
+                next(search.steps)
+            except StopIteration as end:
+                self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
+            else:
+                if now < search.asked.at + _GIVE_UP_S:
+                    self._searches.append(search)
+                    continue
+            search.reader.close()
+
+
+def _size_of(path: Path | str) -> int:
+    try:
+        return Path(path).stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+def _delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
+    """Delete a database and the files that SQLite keeps beside it."""
+    for ending in endings:
+        path.with_name(path.name + ending).unlink(missing_ok=True)
+
+
+def end_if_orphaned(node_process_id: int) -> None:
+    """If the node was killed, leave its folder as it is: it may be removed, or another node's already.
+
+    The node tells everything again that the history does not hold.
+    """
+    if os.getppid() != node_process_id:
+        os._exit(0)
+
+
+def main() -> None:
+    """The node gives the number of a socket, the settings, and the id of its process."""
+    os.nice(_NICENESS)
+    serve(int(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=Settings), int(sys.argv[3]))
+
+
+def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
+    # A signal to all processes of a node is the node's to obey.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    folder = Path(settings.folder)
+    end_if_orphaned(node_process_id)
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with socket.socket(fileno=descriptor) as connection, (folder / "lock").open("w") as lock:
+        # The process of a node that was killed may still be at work.
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        end_if_orphaned(node_process_id)
+        try:
+            HistoryProcess(connection, settings, node_process_id).run()
+        except ConnectionError:
+            end_if_orphaned(node_process_id)
+
+
+if __name__ == "__main__":
+    main()

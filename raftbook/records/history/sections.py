@@ -1,0 +1,253 @@
+"""The index of the history: a tree that leads from an account, a symbol or an order to its blocks.
+
+A section of level 0 has the rows (postings.py) of about a thousand blocks. When CHILDREN sections of one level follow
+each other, they get a parent. The rows of a parent point to its children instead of to blocks. A search begins at the
+sections without a parent, and visits only the children that have a match. So its work grows with the logarithm of the
+history, even if it finds nothing.
+
+A section also has the sums (money/sums.py) of its blocks, in rows whose names begin with SUMS.
+
+A section is written once, at the end of its tables, so writing touches few pages. Its rows may name blocks that have
+been removed since. The rows of the newest blocks are in memory until there are enough for a section.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import groupby, islice
+from operator import attrgetter, itemgetter
+from sqlite3 import Connection
+from typing import Final, NamedTuple
+
+from raftbook.records.history.money.sums import Sums, added_rows
+from raftbook.records.history.postings import (
+    ORDER,
+    PLACES,
+    YOUNG,
+    Postings,
+    old_row,
+    order_key,
+    places_in,
+    summary_of,
+    young_row,
+)
+
+BLOCKS_PER_SECTION: Final = PLACES
+CHILDREN: Final = 16
+_NAMES_AT_ONCE: Final = 200
+"""One step writes this many rows of a parent."""
+
+SUMS: Final = "="
+"""No other name of a row begins with this."""
+
+_ROOT: Final = 0
+"""The `parent` of a section without one."""
+_UNFINISHED: Final = -1
+"""The `parent` of a section that does not have all its rows yet. Searches do not see it."""
+
+SECTION_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS sections (id INTEGER PRIMARY KEY AUTOINCREMENT, level, first, last, place, parent);
+CREATE INDEX IF NOT EXISTS sections_by_parent ON sections (parent, first);
+CREATE INDEX IF NOT EXISTS sections_by_last ON sections (last, level);
+CREATE TABLE IF NOT EXISTS postings (section INTEGER, name TEXT, row, UNIQUE (section, name));
+"""
+
+_ADD_ROW: Final = "INSERT INTO postings VALUES (?, ?, ?)"
+_ROW: Final = "SELECT row FROM postings WHERE section = ? AND name = ?"
+_SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
+
+
+class Blocks(NamedTuple):
+    """The numbers of blocks from `first` to `last`, and the order in which they are wanted."""
+
+    first: int
+    last: int
+    newest_first: bool = False
+
+
+class Wanted(NamedTuple):
+    """The postings with one of the `keys` (None: any) and one of the `classes`, in the row of one of the `names`."""
+
+    names: Sequence[str]
+    keys: set[int] | None
+    classes: Collection[int]
+
+    def places(self, rows: Iterable[bytes]) -> set[int]:
+        bits = sum({1 << one for one in self.classes})
+        return set().union(*(places_in(row, self.keys, bits) for row in rows))
+
+
+class _Section(NamedTuple):
+    """It covers the blocks from `first` to `last`, and has this `place` in its parent."""
+
+    id: int
+    level: int
+    first: int
+    last: int
+    place: int | None
+
+
+def _children(connection: Connection, parent: int, within: Blocks | None = None) -> list[_Section]:
+    rows = connection.execute(f"{_SECTIONS} WHERE parent = ? ORDER BY first", (parent,))
+    if within is None:
+        return [*map(_Section._make, rows)]
+    found = [one for one in map(_Section._make, rows) if one.last >= within.first and one.first <= within.last]
+    return found[::-1] if within.newest_first else found
+
+
+# --- Searching --------------------------------------------------------------------------------------------------------
+
+
+def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int]:
+    """The blocks that have what is wanted. `newest` is the index of the blocks after the last section."""
+    if within.newest_first:
+        yield from _in_memory(newest, wanted, within)
+    for root in _children(connection, _ROOT, within):
+        yield from _in_section(connection, root, wanted, within)
+    if not within.newest_first:
+        yield from _in_memory(newest, wanted, within)
+
+
+def blocks_of_order(
+    connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: Blocks
+) -> Iterator[int]:
+    """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
+    keys = {order_key(order_id)}
+    young, old = (Wanted((name,), keys, (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
+    home = connection.execute(f"{_SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
+    if home is None:
+        early = _in_memory(newest, young, within)
+    else:
+        early = _in_section(connection, _Section(*home), young, within)
+    late = blocks_with(connection, newest, old, within)
+    # The young row covers the section that accepted the order. The old rows cover the sections after it.
+    for part in (late, early) if within.newest_first else (early, late):
+        yield from part
+
+
+def _in_memory(newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int]:
+    if newest.first <= within.last:
+        yield from _inside(newest.first, wanted.places(map(newest.row, wanted.names)), within)
+
+
+def _in_section(connection: Connection, section: _Section, wanted: Wanted, within: Blocks) -> Iterator[int]:
+    places = wanted.places(row for name in wanted.names for (row,) in connection.execute(_ROW, (section.id, name)))
+    if places and section.level == 0:
+        yield from _inside(section.first, places, within._replace(last=min(within.last, section.last)))
+    elif places:
+        for child in _children(connection, section.id, within):
+            if child.place in places:
+                yield from _in_section(connection, child, wanted, within)
+
+
+def _inside(first: int, places: Iterable[int], within: Blocks) -> Iterator[int]:
+    numbers = (first + place for place in sorted(places, reverse=within.newest_first))
+    return (number for number in numbers if within.first <= number <= within.last)
+
+
+def add_stored_sums(connection: Connection, sums: Sums, accounts: Sequence[str], within: Blocks) -> list[Blocks]:
+    """Add the sums of all sections that lie wholly `within`. Returns the ranges of blocks that they leave out."""
+    whole = [*_whole_sections(connection, _ROOT, within)]
+    for section in whole:
+        for account in accounts:
+            for (row,) in connection.execute(_ROW, (section.id, SUMS + account)):
+                sums.add_row(account, row)
+    return [Blocks(within.first, whole[0].first - 1), Blocks(whole[-1].last + 1, within.last)] if whole else [within]
+
+
+def _whole_sections(connection: Connection, parent: int, within: Blocks) -> Iterator[_Section]:
+    for section in _children(connection, parent, within):
+        if within.first <= section.first and section.last <= within.last:
+            yield section
+        elif section.level:
+            yield from _whole_sections(connection, section.id, within)
+
+
+# --- Writing ----------------------------------------------------------------------------------------------------------
+
+
+def add_section(connection: Connection, postings: Postings) -> None:
+    last = postings.first + postings.block_count - 1
+    sql = "INSERT INTO sections VALUES (NULL, 0, ?, ?, NULL, ?)"
+    section = connection.execute(sql, (postings.first, last, _ROOT)).lastrowid
+    connection.executemany(_ADD_ROW, ((section, name, postings.row(name)) for name in postings.names()))
+    _add_sums(connection, section, postings.sums)
+
+
+def _add_sums(connection: Connection, section: int | None, sums: Sums) -> None:
+    connection.executemany(_ADD_ROW, ((section, SUMS + name, sums.row_of(name)) for name in sorted(sums.rows)))
+
+
+def last_in_sections(connection: Connection) -> int:
+    """The number of the last block that a section covers, or 0."""
+    (last,) = connection.execute("SELECT ifnull(max(last), 0) FROM sections").fetchone()
+    return int(last)
+
+
+def grow_tree(connection: Connection) -> bool:
+    """Take one step towards a parent for sections that need one. Returns whether there was anything to do."""
+    for parent in _children(connection, _UNFINISHED):
+        _fill(connection, parent)
+        return True
+    for level, found in groupby(_children(connection, _ROOT), attrgetter("level")):
+        if len(run := [*found]) >= CHILDREN:
+            # Take all of them if the others would be too few for a parent. Those might never get one.
+            children = run if len(run) < 2 * CHILDREN else run[:CHILDREN]
+            places = [(place, child.id) for place, child in enumerate(children)]
+            connection.executemany("UPDATE sections SET place = ? WHERE id = ?", places)
+            sql = "INSERT INTO sections VALUES (NULL, ?, ?, ?, NULL, ?)"
+            connection.execute(sql, (level + 1, children[0].first, children[-1].last, _UNFINISHED))
+            return True
+    return False
+
+
+def _fill(connection: Connection, parent: _Section) -> None:
+    """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
+    children = _children(connection, _ROOT, Blocks(parent.first, parent.last))
+    (done,) = connection.execute("SELECT max(name) FROM postings WHERE section = ?", (parent.id,)).fetchone()
+    sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
+    cursors = [connection.execute(sql, (child.place, child.id, done or YOUNG + "~")) for child in children]
+    rows = [
+        (parent.id, name, _joined_row(name, found))
+        for name, found in islice(groupby(heapq.merge(*cursors), itemgetter(0)), _NAMES_AT_ONCE)
+    ]
+    for cursor in cursors:
+        cursor.close()
+    connection.executemany(_ADD_ROW, rows)
+    if len(rows) < _NAMES_AT_ONCE:
+        changes = [(parent.id, child.id) for child in children]
+        connection.executemany("UPDATE sections SET parent = ? WHERE id = ?", [*changes, (_ROOT, parent.id)])
+
+
+def _joined_row(name: str, found: Iterable[tuple[str, bytes, int]]) -> bytes:
+    """`found` has the rows of the children, each with its name and its child's place."""
+    if name.startswith(SUMS):
+        return added_rows(row for _, row, _ in found)
+    return b"".join(summary_of(row, place) for _, row, place in found)
+
+
+def drop_sections_before(connection: Connection, first: int) -> None:
+    """The blocks before `first` have been removed."""
+    _drop(connection, "last < ?", first)
+
+
+def cut_sections(connection: Connection, last: int, sums_of: Callable[[Blocks], Sums]) -> None:
+    """The blocks after `last` have been removed. New blocks may get the same numbers.
+
+    The section with the last block gets new sums. Its parents go, and grow again.
+    """
+    _drop(connection, "first > ?", last)
+    sql = "UPDATE sections SET parent = ? WHERE parent IN (SELECT id FROM sections WHERE last > ?)"
+    connection.execute(sql, (_ROOT, last))
+    _drop(connection, "level > 0 AND last > ?", last)
+    for section, first in connection.execute("SELECT id, first FROM sections WHERE last > ?", (last,)).fetchall():
+        connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
+        _add_sums(connection, section, sums_of(Blocks(first, last)))
+        connection.execute("UPDATE sections SET last = ? WHERE id = ?", (last, section))
+
+
+def _drop(connection: Connection, condition: str, value: int) -> None:
+    for (section,) in connection.execute(f"SELECT id FROM sections WHERE {condition}", (value,)).fetchall():  # noqa: S608
+        connection.execute("DELETE FROM postings WHERE section = ?", (section,))
+        connection.execute("DELETE FROM sections WHERE id = ?", (section,))

@@ -1,0 +1,705 @@
+"""The history as a file: an SQLite database that grows at its end, and shrinks at its beginning.
+
+Items are kept in small compressed blocks, so that a search unpacks little more than it wants. When a block is made, the
+index notes what is in it (sections.py), and its trades are added to the candles. The newest items, which are too few
+for a block, stand in `fresh`.
+
+The file is derived from the log. It can be deleted, and is then fetched from other nodes. conversion.py says what
+happens to the files of earlier releases.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import reduce
+from itertools import chain, pairwise, takewhile
+from pathlib import Path
+from typing import Final, NamedTuple
+from urllib.parse import quote
+
+import msgspec
+from isal import isal_zlib
+
+from raftbook.errors import SequenceGapError
+from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
+from raftbook.market_data.minutes import Minutes, minutes_of
+from raftbook.records.history import conversion, sections
+from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
+from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
+from raftbook.records.history.money.sums import Sums
+from raftbook.records.history.postings import Postings, add_money
+from raftbook.records.history.selection import items_with
+from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import MAX_INTEGER
+
+ITEMS_PER_BLOCK: Final = 64
+BLOCKS_REMOVED_AT_ONCE: Final = 64
+BLOCKS_CONVERTED_AT_ONCE: Final = 4
+"""These are large blocks. Questions wait for one such step."""
+_FASTEST: Final = 0
+_SMALLER: Final = 1
+"""Levels of isal. The second takes almost three times as long, and saves a fifth."""
+CHECKPOINT_BYTES: Final = 32 << 20
+"""Each checkpoint syncs the disk, which the log needs as well."""
+_PAGE_BYTES: Final = 8_192
+"""A block takes about 2,000 bytes, and the rest of a page is lost if the next one does not fit."""
+_CACHE_KIB: Final = 16_384
+_BUSY_MS: Final = 1_000
+_INCREMENTAL: Final = 2
+"""The value of `auto_vacuum` in a file that can give free pages back to the disk."""
+_VERSION: Final = 1
+
+CANDLE_COLUMNS: Final = ", ".join(Candle._fields)
+_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS head (last_index, complete_from, last_trade_id, digest);
+CREATE TABLE IF NOT EXISTS extent (extent);
+CREATE TABLE IF NOT EXISTS marks (log_index INTEGER PRIMARY KEY, digest);
+CREATE TABLE IF NOT EXISTS fresh (number INTEGER PRIMARY KEY, item_count, items);
+CREATE TABLE IF NOT EXISTS blocks (
+    number INTEGER PRIMARY KEY, last_index, last_time, last_trade_id, first_order_id, item_count, items
+);
+CREATE INDEX IF NOT EXISTS blocks_by_index ON blocks (last_index);
+CREATE INDEX IF NOT EXISTS blocks_by_time ON blocks (last_time);
+CREATE INDEX IF NOT EXISTS blocks_by_trade ON blocks (last_trade_id);
+CREATE INDEX IF NOT EXISTS blocks_by_order ON blocks (first_order_id);
+CREATE TABLE IF NOT EXISTS candles (
+    symbol TEXT, length INTEGER, {candle}, PRIMARY KEY (symbol, length, start)
+) WITHOUT ROWID;
+""".replace("{candle}", CANDLE_COLUMNS)
+_ONE_CANDLE: Final = f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start = ?"  # noqa: S608
+CANDLES_BETWEEN: Final = (
+    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? AND start < ? "  # noqa: S608
+    "ORDER BY start"
+)
+_SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?{', ?' * len(Candle._fields)})"  # noqa: S608
+
+
+def compress(items: Sequence[bytes], level: int = _SMALLER) -> bytes:
+    """In the format of zlib, which all releases read."""
+    return isal_zlib.compress(b"".join(items), level)
+
+
+def inflate(raw: bytes) -> bytes:
+    """The items, one after the other. ValueError if they are damaged."""
+    try:
+        return isal_zlib.decompress(raw)
+    except isal_zlib.error as error:  # type: ignore[misc]  # Its stub takes the class for an instance.
+        raise msgspec.DecodeError(f"a block cannot be unpacked: {error}") from error
+
+
+def decompress(raw: bytes, item_count: int) -> list[bytes]:
+    return split_events(inflate(raw), item_count)
+
+
+def candle_from(row: Sequence[int | str]) -> Candle:
+    """SQLite has no integers beyond 64 bits, so larger sums are text."""
+    return Candle(*map(int, row))
+
+
+class DamagedFileError(Exception):
+    """The file is no history of this log, or parts of it are not what was written."""
+
+
+@contextmanager
+def refusing_damage() -> Iterator[None]:
+    """Raises DamagedFileError for whatever shows that a file is damaged."""
+    try:
+        yield
+    except (msgspec.DecodeError, SequenceGapError) as error:
+        raise DamagedFileError(str(error)) from error
+    except sqlite3.DatabaseError as error:
+        if type(error) is sqlite3.DatabaseError:  # Its subclasses have other causes.
+            raise DamagedFileError(str(error)) from error
+        raise
+
+
+def _read_head(connection: sqlite3.Connection) -> tuple[int, int, int | None, bytes]:
+    """The last log index, `complete_from`, the last trade id and the digest."""
+    sql = f"SELECT last_index, complete_from, last_trade_id, digest FROM {conversion.head_table(connection)}"  # noqa: S608
+    return connection.execute(sql).fetchone() or (0, 0, 0, b"")
+
+
+def read_extent(connection: sqlite3.Connection) -> Extent:
+    """Which log indexes the history covers. It also reads the file of an earlier release, which has no `extent`."""
+    index, complete_from = _read_head(connection)[:2]
+    has_table = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'extent'").fetchone()
+    row = has_table and connection.execute("SELECT extent FROM extent").fetchone()
+    written = msgspec.msgpack.decode(row[0], type=Extent) if row else Extent()
+    if written.complete_from == complete_from:
+        return Extent(index, written.removed_up_to, written.gaps)
+    # An earlier release has skipped or removed something. It does not say what, so all before it counts as a gap.
+    return Extent(index, 0, (Span(0, complete_from - 1),)).removed(written.removed_up_to)
+
+
+def read_digest(connection: sqlite3.Connection) -> bytes:
+    """The digest chain at the end of the history. Empty if it is not known."""
+    return bytes(_read_head(connection)[-1])
+
+
+class _State(NamedTuple):
+    extent: Extent
+    last_trade_id: int | None
+    """None if any trade may come next."""
+    digest: bytes
+
+
+def _trades_in(items: list[bytes]) -> list[Trade]:
+    return [*map(decode_trade, of_kind(items, TRADE))]
+
+
+def _first_order_id(items: list[bytes]) -> int | None:
+    return next((head_of(item).number for item in items if kind_of(item) == ACCEPTED), None)
+
+
+def _in_blocks(items: list[bytes], size: int) -> tuple[list[list[bytes]], list[bytes]]:
+    """Returns whole blocks, and the rest."""
+    blocks, begin = [], 0
+    while (end := begin + size) <= len(items):
+        while end < len(items) and kind_of(items[end]) == ORDER_FILLED:
+            end += 1  # It stays with its trade.
+        blocks.append(items[begin:end])
+        begin = end
+    return blocks, items[begin:]
+
+
+def read_block(connection: sqlite3.Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
+    """No items if the block has been removed, or is newer than what the connection sees."""
+    row = connection.execute("SELECT items, item_count FROM blocks WHERE number = ?", (number,)).fetchone()
+    return [] if row is None else items_with(inflate(row[0]), row[1], parts)
+
+
+def read_fresh(connection: sqlite3.Connection, parts: list[bytes] | None = None) -> list[bytes]:
+    """The items that are in no block yet. `parts` is as in `items_with`."""
+    rows = connection.execute("SELECT items, item_count FROM fresh ORDER BY number")
+    return [item for raw, count in rows for item in items_with(raw, count, parts)]
+
+
+class Reader(NamedTuple):
+    """The history as it was at one moment. `newest` may get more blocks, which `connection` does not see."""
+
+    connection: sqlite3.Connection
+    extent: Extent
+    newest: Postings
+    has_large_blocks: bool
+
+    def close(self) -> None:
+        self.connection.close()
+
+
+class Store:
+    """sqlite3.Error where the file cannot be used. Nothing was changed then."""
+
+    def __init__(
+        self,
+        path: Path | str,
+        *,
+        is_durable: bool = True,
+        checkpoint_bytes: int = CHECKPOINT_BYTES,
+        like: Store | None = None,
+    ) -> None:
+        """Open the file, or begin a new one. With `is_durable`, it survives a loss of power.
+
+        When SQLite's write-ahead file has `checkpoint_bytes`, it is written into the database. A new file that is
+        `like` another store gets the same sizes of pages and blocks, so that the same items take no more room.
+        """
+        self._large_up_to = 0 if like is None else like.last_large_index()
+        """Items up to this log index go into large blocks."""
+        self._path = str(path)
+        self._is_durable = is_durable
+        # One thread uses it at a time, and not always the one that opened it.
+        self._connection = sqlite3.connect(
+            self._path, isolation_level=None, timeout=_BUSY_MS / 1000, cached_statements=256, check_same_thread=False
+        )
+        try:
+            self._open(checkpoint_bytes, _PAGE_BYTES if like is None else like.page_bytes)
+        except BaseException:
+            self._connection.close()
+            raise
+        self.begun: list[bytes] = []
+        """The first items of the next entry, if a page from another node ended within it."""
+
+    def _open(self, checkpoint_bytes: int, page_bytes: int) -> None:
+        connection, version = self._connection, self._figure("user_version")
+        if version not in (0, _VERSION):
+            raise sqlite3.OperationalError(
+                f"this release does not know version {version} of the history; upgrade again, or move the file away "
+                "to get the history from other nodes"
+            )
+        connection.execute(f"PRAGMA page_size={page_bytes}")  # A file that exists keeps its own.
+        connection.executescript(
+            f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"
+            f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
+            f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self.page_bytes};"
+            f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
+            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} COMMIT;"
+        )
+        with self._transaction():
+            if connection.execute("SELECT * FROM head").fetchone() is None:
+                connection.execute("INSERT INTO head VALUES (0, 0, 0, x'')")
+            if connection.execute("SELECT * FROM extent").fetchone() is None:
+                connection.execute("INSERT INTO extent VALUES (?)", (msgspec.msgpack.encode(Extent()),))
+        self._state = _State(read_extent(connection), *_read_head(connection)[2:])
+        self._newest: Postings | None = None
+        """The index of the blocks after the last section. None if it must be made anew from these blocks."""
+        self._is_packed = False
+
+    @property
+    def extent(self) -> Extent:
+        return self._state.extent
+
+    @property
+    def index(self) -> int:
+        """The last log index that was taken in."""
+        return self._state.extent.index
+
+    @property
+    def digest(self) -> bytes:
+        """The digest chain at `index`. Empty if it is not known."""
+        return self._state.digest
+
+    @property
+    def is_in_memory(self) -> bool:
+        return self._path == ":memory:"
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def connect(self) -> Reader:
+        """The history as it is now, whatever comes in later. A store in memory has only one connection for all."""
+        newest, has_large_blocks = self._postings(), not self.is_converted
+        if self.is_in_memory:
+            return Reader(self._connection, self.extent, newest, has_large_blocks)
+        connection = sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
+        try:
+            connection.executescript("BEGIN; SELECT * FROM head")  # The first read fixes the moment.
+        except BaseException:
+            connection.close()
+            raise
+        return Reader(connection, self.extent, newest, has_large_blocks)
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        self._connection.execute("BEGIN IMMEDIATE")
+        try:
+            yield self._connection
+            self._connection.execute("COMMIT")
+        except BaseException:
+            self._newest = None
+            if self._connection.in_transaction:
+                self._connection.execute("ROLLBACK")
+            raise
+
+    @contextmanager
+    def _changing(self, state: _State) -> Iterator[sqlite3.Connection]:
+        """A transaction that leads to `state`."""
+        extent = state.extent
+        with self._transaction() as connection:
+            yield connection
+            sql = "UPDATE head SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
+            connection.execute(sql, (extent.index, extent.complete_from, state.last_trade_id, state.digest))
+            if (extent.removed_up_to, extent.gaps) != (self.extent.removed_up_to, self.extent.gaps):
+                connection.execute("UPDATE extent SET extent = ?", (msgspec.msgpack.encode(extent),))
+        self._state = state
+
+    # What comes in.
+
+    def add(self, index: int, items: Sequence[bytes], digest: bytes = b"") -> None:
+        """Take in all items after the present index up to `index`, where the digest chain is `digest`. O(size).
+
+        SequenceGapError: trades are missing, or occur twice.
+        """
+        assert index >= self.index, f"the history at {self.index} does not go back to {index}"
+        trades = of_kind(list(items), TRADE)
+        last_trade_id = self._state.last_trade_id
+        if trades:
+            first, last = trade_id_of(trades[0]), trade_id_of(trades[-1])
+            if last - first + 1 != len(trades) or (last_trade_id is not None and first != last_trade_id + 1):
+                raise SequenceGapError(
+                    f"{len(trades)} trades from {first} to {last} do not follow trade {last_trade_id}"
+                )
+            last_trade_id = last
+        self._append(items, _State(self.extent.ending_at(index), last_trade_id, digest))
+
+    def add_candles(self, minutes: dict[str, list[Candle]]) -> None:
+        """Take in candles of a minute that have no trades, by symbol. They must be older than all later trades."""
+        with self._transaction():
+            self._add_minutes(minutes)
+
+    def add_page(self, through: int, items: Sequence[bytes], *, may_have_gaps: bool = False) -> None:
+        """Take in what another history has: all items up to `through`, and perhaps the first ones of the next entry.
+
+        SequenceGapError: as in `add`, unless the items `may_have_gaps`.
+        """
+        found = [*self.begun, *items]
+        whole = bisect_right(found, through, key=lambda item: place_of(item).log_index)
+        if may_have_gaps:
+            self._append(found[:whole], _State(self.extent.ending_at(through), None, b""))
+        else:
+            self.add(through, found[:whole])
+        self.begun = found[whole:]
+
+    def skip(self, index: int, known: Sequence[bytes] = ()) -> None:
+        """Go on after `index`, and leave a gap up to there. It keeps the `known` items that lie in the gap."""
+        items = [item for item in known if self.index < place_of(item).log_index <= index]
+        self._append(items, _State(self.extent.skipped(index), None, b""))
+        self.begun = []
+
+    def _append(self, items: Sequence[bytes], state: _State) -> None:
+        with self._changing(state):
+            is_large = self.index < self._large_up_to
+            if items or is_large:
+                rest = [*read_fresh(self._connection), *items]
+                if is_large:
+                    rest = self._add_large_blocks(rest, state.extent.index)
+                if state.extent.index >= self._large_up_to:
+                    blocks, rest = _in_blocks(rest, ITEMS_PER_BLOCK)
+                    self._add_blocks(blocks)
+                self._replace_fresh(rest)
+
+    def mark(self, index: int, digest: bytes) -> None:
+        """Note that the history up to `index` is that of the log whose digest chain is `digest` there."""
+        assert index <= self.index, f"the history at {self.index} has not come to {index}"
+        with self._changing(self._state._replace(digest=digest) if index == self.index else self._state) as connection:
+            connection.execute("INSERT OR REPLACE INTO marks VALUES (?, ?)", (index, digest))
+
+    def marks(self) -> dict[int, bytes]:
+        """The digests that are known, by log index."""
+        return {**dict(self._connection.execute("SELECT * FROM marks")), self.index: self.digest}
+
+    def succeed(self, other: Store, extent: Extent) -> None:
+        """Take over the state and marks of `other`. This store is a copy of it, and covers `extent`."""
+        with self._changing(other._state._replace(extent=extent)) as connection:
+            marks = [mark for mark in other.marks().items() if mark[1]]
+            connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
+
+    def sync(self) -> None:
+        """Returns when all that was taken in is on the disk."""
+        if self._is_durable:
+            # With FULL, a commit also syncs all commits before it. Unlike a checkpoint, it waits for no search.
+            self._connection.executescript(
+                f"PRAGMA synchronous=FULL; PRAGMA user_version={_VERSION}; PRAGMA synchronous=NORMAL;"
+            )
+
+    # Blocks and their index.
+
+    def _add_blocks(self, blocks: list[list[bytes]]) -> None:
+        minutes = Minutes()
+        while blocks:
+            newest = self._postings()
+            room = sections.BLOCKS_PER_SECTION - newest.block_count
+            self._insert_blocks(newest, blocks[:room], minutes)
+            blocks = blocks[room:]
+            if newest.block_count >= sections.BLOCKS_PER_SECTION:
+                self._newest = None
+                # If the limits have removed most of its blocks, it is made anew without them. So a small file has a
+                # small index.
+                if self._first_block() <= newest.first + newest.block_count // 2:
+                    sections.add_section(self._connection, newest)
+                    self._is_packed = False
+        self._add_minutes(minutes.candles())
+
+    def _add_large_blocks(self, items: list[bytes], index: int) -> list[bytes]:
+        """The `items` end at `index`. Returns those that are in no block yet."""
+        count = bisect_right(items, self._large_up_to, key=lambda item: place_of(item).log_index)
+        blocks, rest = _in_blocks(items[:count], conversion.ITEMS_PER_LARGE_BLOCK)
+        if rest and index >= self._large_up_to:
+            blocks, rest = [*blocks, rest], []
+        for block in blocks:
+            conversion.add_large_block(self._connection, block, _first_order_id(block))
+            minutes = minutes_of(_trades_in(block))
+            self._add_minutes({symbol: [*map(without_details, candles)] for symbol, candles in minutes.items()})
+        return rest + items[count:]
+
+    def _add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
+        for symbol, candles in minutes.items():
+            for length in KEPT:
+                self._add_candles(symbol, length, [*of_length(candles, length)])
+
+    def _insert_blocks(self, postings: Postings, blocks: list[list[bytes]], minutes: Minutes) -> None:
+        """Write the next blocks of `postings`, and add their trades to `minutes`."""
+        sql = "SELECT last_trade_id FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
+        (trade_id,) = self._connection.execute(sql, (postings.first + postings.block_count,)).fetchone() or (0,)
+        # A file that an earlier release began has smaller pages. Two blocks are to fit into each.
+        level = _FASTEST if self.page_bytes >= _PAGE_BYTES else _SMALLER
+        rows = []
+        for number, items in enumerate(blocks, postings.first + postings.block_count):
+            try:
+                first_order_id = postings.add_block(items, minutes)
+            except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
+                raise DamagedFileError(f"an item cannot be read: {error}") from error
+            trade_id = postings.last_trade_id or trade_id
+            rows.append((number, *place_of(items[-1]), trade_id, first_order_id, len(items), compress(items, level)))
+        self._connection.executemany("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
+
+    def _postings(self) -> Postings:
+        if self._newest is None:
+            after = max(sections.last_in_sections(self._connection), FIRST_NEW_BLOCK - 1)
+            (first,) = self._connection.execute("SELECT min(number) FROM blocks WHERE number > ?", (after,)).fetchone()
+            newest = Postings(first or after + 1)
+            for _, items in self._blocks("WHERE number > ? ORDER BY number", after):
+                newest.add_block(items, Minutes())
+            self._newest = newest
+        return self._newest
+
+    def _first_block(self) -> int:
+        (first,) = self._connection.execute("SELECT ifnull(min(number), ?) FROM blocks", (MAX_INTEGER,)).fetchone()
+        return int(first)
+
+    @property
+    def is_packed(self) -> bool:
+        """Whether `pack` has nothing to do. Answers do not depend on it."""
+        return self._is_packed
+
+    def pack(self) -> None:
+        """Take one short step to join the sections of the index, which keeps searches fast."""
+        if not self._is_packed:
+            with self._transaction() as connection:
+                has_grown = sections.grow_tree(connection)
+            self._is_packed = not has_grown
+
+    @property
+    def is_converted(self) -> bool:
+        """False while the file has blocks of an earlier release."""
+        return not conversion.has_large_blocks(self._connection)
+
+    def last_large_index(self) -> int:
+        return conversion.last_large_index(self._connection)
+
+    def convert(self) -> bool:
+        """Replace the newest few large blocks by small ones. Returns whether these were the last."""
+        with self._transaction() as connection:
+            items: list[bytes] = []
+            newest_large = "WHERE number <= ? ORDER BY number DESC LIMIT ?"
+            for number, large in self._blocks(newest_large, LAST_LARGE_BLOCK, BLOCKS_CONVERTED_AT_ONCE):
+                conversion.forget_large_block(connection, number, large)
+                items[:0] = large
+            blocks, rest = _in_blocks(items, ITEMS_PER_BLOCK)
+            blocks += [rest] if rest else []
+            sql = "SELECT min(?, ifnull(min(number), ?1)) FROM blocks WHERE number > ?"
+            (end,) = connection.execute(sql, (FIRST_NEW_BLOCK, LAST_LARGE_BLOCK)).fetchone()
+            postings, minutes = Postings(end - len(blocks)), Minutes()
+            self._insert_blocks(postings, blocks, minutes)
+            sections.add_section(connection, postings)
+            for symbol, candles in minutes.candles().items():
+                self._add_details(symbol, candles)
+        self._is_packed = False
+        return self.is_converted
+
+    def _add_candles(self, symbol: str, length: int, candles: list[Candle]) -> None:
+        """They are the newest, so only the first can have begun before."""
+        before = self._candle(symbol, length, candles[0].start)
+        for candle in candles if before is None else (joined(before, candles[0]), *candles[1:]):
+            self._set_candle(symbol, length, candle)
+
+    def _add_details(self, symbol: str, minutes: list[Candle]) -> None:
+        """The candles count the trades of these minutes already, but may lack their details."""
+        for minute in minutes:
+            kept = self._candle(symbol, MINUTE_NS, minute.start)
+            if kept is not None and kept.detailed_count < kept.trade_count:
+                self._set_candle(symbol, MINUTE_NS, with_details(kept, minute))
+        for part, length in pairwise(KEPT):
+            for start in {minute.start - minute.start % length for minute in minutes}:
+                kept, whole = self._candle(symbol, length, start), self._of_parts(symbol, part, start, length)
+                # The limits may have removed some of its parts.
+                if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
+                    self._set_candle(symbol, length, whole)
+
+    def _candle(self, symbol: str, length: int, start: int) -> Candle | None:
+        row = self._connection.execute(_ONE_CANDLE, (symbol, length, start)).fetchone()
+        return None if row is None else candle_from(row)
+
+    def _of_parts(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
+        """The candle of this length, made of the shorter ones of the length `part`."""
+        rows = self._connection.execute(CANDLES_BETWEEN, (symbol, part, start, start + length)).fetchall()
+        return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
+
+    def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
+        row = candle if max(candle) <= MAX_INTEGER else [one if one <= MAX_INTEGER else str(one) for one in candle]
+        self._connection.execute(_SET_CANDLE, (symbol, length, *row))
+
+    def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
+        """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
+        sql = f"SELECT number FROM blocks {condition}"  # noqa: S608
+        for (number,) in self._connection.execute(sql, values).fetchall():
+            sql = "SELECT items, item_count FROM blocks WHERE number = ?"
+            yield number, decompress(*self._connection.execute(sql, (number,)).fetchone())
+
+    def _replace_fresh(self, items: Sequence[bytes]) -> None:
+        self._connection.execute("DELETE FROM fresh")
+        if items:
+            self._connection.execute("INSERT INTO fresh VALUES (NULL, ?, ?)", (len(items), b"".join(items)))
+
+    def _symbols(self) -> Iterator[str]:
+        """The symbols that have candles."""
+        symbol, sql = "", "SELECT min(symbol) FROM candles WHERE symbol > ?"
+        while (symbol := self._connection.execute(sql, (symbol,)).fetchone()[0]) is not None:
+            yield symbol
+
+    # Single items.
+
+    def last_place(self) -> Place | None:
+        """The place of the newest item. None if there are no items."""
+        row = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number DESC LIMIT 1").fetchone()
+        if row is not None:
+            return place_of(split_events(*row)[-1])
+        row = self._connection.execute("SELECT last_index, last_time FROM blocks ORDER BY number DESC").fetchone()
+        return None if row is None else Place(*row)
+
+    def index_of(self, time: int, part: bytes) -> int:
+        """The log index of the item of this time that contains `part`. 0 if there is none."""
+        sql = "SELECT min(last_time) FROM blocks WHERE last_time > ?"
+        (later,) = self._connection.execute(sql, (time,)).fetchone()
+        blocks = self._blocks("WHERE last_time BETWEEN ? AND ?", time, later or time)
+        items = chain((item for _, items in blocks for item in items), () if later else read_fresh(self._connection))
+        places = (place_of(item) for item in items if part in item)
+        return next((place.log_index for place in places if place.timestamp == time), 0)
+
+    # What leaves.
+
+    def cut(self, index: int) -> None:
+        """Forget what came after `index`. O(what is removed, and the minute and the section before it)."""
+        assert index <= self.index, f"the history at {self.index} has not come to {index}"
+        kept: list[bytes] = []
+        since: int | None = None
+        with self._changing(_State(self.extent.ending_at(index), None, b"")) as connection:
+            for number, items in self._blocks("WHERE last_index > ? ORDER BY last_index, number", index):
+                if since is None:
+                    since = place_of(items[0]).timestamp
+                    kept = items
+                    sections.cut_sections(connection, number - 1, self._sums_of)
+                    self._newest, self._is_packed = None, False
+                self._delete_block(number)
+            rest = [*kept, *read_fresh(connection)]
+            self._replace_fresh([item for item in rest if place_of(item).log_index <= index])
+            if since is not None:
+                self._count_candles_again(since)
+            connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
+        self.begun = []
+
+    def _sums_of(self, blocks: sections.Blocks) -> Sums:
+        sums = Sums()
+        for _, items in self._blocks("WHERE number BETWEEN ? AND ?", blocks.first, blocks.last):
+            add_money(sums, items)
+        return sums
+
+    def _count_candles_again(self, since: int) -> None:
+        """Rebuild the candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""
+        connection, minute = self._connection, since - since % MINUTE_NS
+        symbols = [*self._symbols()]
+        later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
+        connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
+        for _, items in self._blocks("WHERE last_time >= ? ORDER BY last_time, number", minute):
+            for symbol, minutes in minutes_of(one for one in _trades_in(items) if one.timestamp >= minute).items():
+                self._add_candles(symbol, MINUTE_NS, minutes)
+        for part, length in pairwise(KEPT):
+            start = since - since % length
+            for symbol in symbols:
+                if (whole := self._of_parts(symbol, part, start, length)) is not None:
+                    self._set_candle(symbol, length, whole)
+
+    def remove_oldest(self, before: int = MAX_INTEGER) -> bool:
+        """Forget the oldest few blocks that ended `before` a time. Returns whether there were any.
+
+        The candles that ended before them go too. The other candles stay whole: what was added to them is not taken
+        away.
+        """
+        sql = "SELECT number, last_index, last_time FROM blocks ORDER BY number LIMIT ?"
+        oldest = self._connection.execute(sql, (BLOCKS_REMOVED_AT_ONCE if self.is_converted else 1,)).fetchall()
+        ended = [*takewhile(lambda row: row[-1] < before, oldest)]
+        if ended:
+            with self._removing(Place(*ended[-1][1:])) as connection:
+                for number, _, _ in ended:
+                    self._delete_block(number)
+                first = self._first_block()
+                sections.drop_sections_before(connection, first)
+                if first == MAX_INTEGER:
+                    self._newest = None  # The numbers of blocks begin anew.
+        return bool(ended)
+
+    def remove_before(self, time: int) -> bool:
+        """Forget some of the oldest items that came before `time`. Returns whether there were any."""
+        if self.remove_oldest(time):
+            return True
+        number, items = next(self._blocks("ORDER BY number LIMIT 1"), None) or (None, read_fresh(self._connection))
+        count = bisect_left(items, time, key=lambda item: place_of(item).timestamp)
+        if not count:
+            return False
+        rest = items[count:]
+        with self._removing(place_of(items[count - 1])) as connection:
+            if number is None:
+                self._replace_fresh(rest)
+            else:
+                sql = "UPDATE blocks SET first_order_id = ?, item_count = ?, items = ? WHERE number = ?"
+                connection.execute(sql, (_first_order_id(rest), len(rest), compress(rest), number))
+        return True
+
+    def remove_candles(self, time: int) -> None:
+        """Forget the candles that ended by `time`."""
+        with self._transaction():
+            self._delete_candles(time)
+
+    @contextmanager
+    def _removing(self, last: Place) -> Iterator[sqlite3.Connection]:
+        with self._changing(self._state._replace(extent=self.extent.removed(last.log_index))) as connection:
+            yield connection
+            self._delete_candles(last.timestamp)
+
+    def _delete_candles(self, time: int) -> None:
+        ended = [(symbol, length, time - length) for symbol in self._symbols() for length in KEPT]
+        self._connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start <= ?", ended)
+
+    def _delete_block(self, number: int) -> None:
+        if number <= LAST_LARGE_BLOCK:
+            conversion.forget_large_block(self._connection, *next(self._blocks("WHERE number = ?", number)))
+        else:
+            self._connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
+
+    # Room.
+
+    def size_bytes(self) -> int:
+        """What the history takes of the file. The rest is free for what comes."""
+        return self.file_bytes() - self.spare_pages() * self.page_bytes
+
+    def fresh_bytes(self) -> int:
+        (size,) = self._connection.execute("SELECT total(length(items)) FROM fresh").fetchone()
+        return int(size)
+
+    def file_bytes(self) -> int:
+        return self._figure("page_count") * self.page_bytes
+
+    @property
+    def page_bytes(self) -> int:
+        return self._figure("page_size")
+
+    def growth_bytes(self) -> int:
+        """An estimate of what the rest of the conversion adds."""
+        return conversion.growth_bytes(self._connection)
+
+    def spare_pages(self) -> int:
+        return self._figure("freelist_count")
+
+    def _figure(self, name: str) -> int:
+        (figure,) = self._connection.execute(f"PRAGMA {name}").fetchone()
+        return int(figure)
+
+    @property
+    def can_shrink(self) -> bool:
+        """False for a file that an earlier release began."""
+        return self._figure("auto_vacuum") == _INCREMENTAL
+
+    def shrink(self, pages: int) -> None:
+        """Give up to `pages` spare pages back to the disk. The file gets shorter with the next checkpoint."""
+        self._connection.executescript(f"PRAGMA incremental_vacuum({pages})")
+
+    def checkpoint(self) -> None:
+        """Empty the write-ahead file into the database, as far as no reader needs it. It waits for none."""
+        try:
+            self._connection.executescript("PRAGMA busy_timeout=0; PRAGMA wal_checkpoint(TRUNCATE)")
+        finally:
+            self._connection.execute(f"PRAGMA busy_timeout={_BUSY_MS}")

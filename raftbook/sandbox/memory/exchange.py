@@ -1,0 +1,135 @@
+"""The exchange in memory, with the methods of the blocking client."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import timedelta
+from decimal import Decimal, InvalidOperation
+from functools import partial
+from itertools import islice
+from math import isfinite
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from raftbook.client.arguments import CommandLike, NumberLike, TimeLike, checked_commands, shortened, texts, times
+from raftbook.client.blocking import Blocking, SyncClient
+from raftbook.client.pipelining import check_window
+from raftbook.client.plain_values import plain
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.sandbox.memory.link import MemoryClient
+from raftbook.sandbox.memory.loop import InlineLoop
+from raftbook.sandbox.memory.market import Market
+from raftbook.sandbox.memory.service import MemoryService
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Report
+
+START: Final = "2026-01-01T00:00:00Z"
+_END_NS: Final = 9 * 10**18
+"""In 2255. Times have 64 bits, and commands must be able to name later ones."""
+_NS_PER_S: Final = 10**9
+
+
+class MemoryExchange(SyncClient):
+    """The blocking client of an exchange that lives in this object. `raftbook.in_memory` describes it."""
+
+    _runner: InlineLoop
+
+    def __init__(
+        self, config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+    ) -> None:
+        loaded = config if isinstance(config, Config) else load_config(config, {})
+        start_ns = int(times(start=start)["start"])
+        if not 0 < start_ns <= _END_NS:
+            raise ValueError(f"start: expected a time between 1970 and 2255; got {shortened(start)}")
+        loop = InlineLoop()
+        self._service = loop.call(lambda: MemoryService(loaded, start_ns))
+        self._market = loop.call(lambda: Market(self._service, plain(seed))) if traders else None
+        Blocking.__init__(self, loop, MemoryClient(self._service))
+
+    def close(self) -> None:
+        """Ends all feeds and sessions, and frees the history. A second call does nothing."""
+        super().close()
+        self._service.history.close()
+
+    def advance(self, seconds: float | timedelta) -> None:
+        """Moves the clock of the exchange forward. Orders expire, schedules take their steps, and new candles begin.
+
+        The traders act meanwhile. The longer the time, the coarser their steps.
+        """
+        until_ns = self.log_time_now + _nanoseconds(seconds)
+        if until_ns > _END_NS:
+            raise ValueError(f"seconds: {seconds} would move the clock beyond the year 2255")
+        if self._market is not None:
+            for step_ns in self._market.steps_until(until_ns):
+                self._runner.call(partial(self._pass_time, step_ns))
+                self._runner.call(self._market.step)
+        self._runner.call(partial(self._pass_time, until_ns))
+
+    def _pass_time(self, until_ns: int) -> None:
+        if until_ns > self.log_time_now:  # Another thread may have gone further.
+            self._runner.pass_time((until_ns - self.log_time_now) / _NS_PER_S)
+            self._service.pass_time(until_ns)
+
+    def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
+        """Returns a receipt with a key that is no secret. Without `before`, the clock first moves by one nanosecond.
+
+        A receipt counts only what happened before its time, and the latest commands have the time of the clock.
+        """
+        if before is None:
+            before = self.log_time_now + 1
+            self._runner.call(partial(self._pass_time, before))
+        return super().balance_receipt(account, before=before)
+
+    def set_price(self, symbol: str, price: NumberLike) -> None:
+        """The traders move the price at once, by real trades. The last one has this price.
+
+        Orders on the way are filled, and stops are triggered. Raises ProblemError if the price cannot get there.
+        """
+        if self._market is None:
+            raise ValueError("this exchange has no traders; create one with raftbook.in_memory(traders=True)")
+        try:
+            number = Decimal(str(plain(price)))
+        except InvalidOperation:
+            raise ValueError(f"price: expected a number such as 54000; got {shortened(price)}") from None
+        self._runner.call(partial(self._market.set_price, texts(symbol=symbol)["symbol"].replace("/", ""), number))
+
+    def pipeline(
+        self,
+        commands: Iterable[CommandLike],
+        *,
+        window: int = 4_000,
+        batch: int = 250,
+        stall_timeout_s: float = 60.0,  # noqa: ARG002 (nothing stalls)
+    ) -> Iterator[tuple[int, Report]]:
+        """Submits any number of commands in order, `batch` at a time, and yields their positions and reports."""
+        check_window(window, batch)
+        unread, position = iter(checked_commands(commands)), 0
+        while some := list(islice(unread, batch)):
+            yield from enumerate(self.submit_many(some), position)
+            position += len(some)
+
+
+def _nanoseconds(given: object) -> int:
+    seconds = given.total_seconds() if isinstance(given, timedelta) else plain(given)
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float | Decimal):
+        raise TypeError(f"seconds: expected a number or a timedelta; got {shortened(given)}")
+    if not isfinite(seconds) or seconds < 0:
+        raise ValueError(f"seconds: expected 0 or more, since the clock only moves forward; got {seconds}")
+    return round(Decimal(str(seconds)) * _NS_PER_S)
+
+
+def in_memory(
+    config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+) -> MemoryExchange:
+    """Returns a new exchange that needs no process, socket or file. It has the methods of `raftbook.connect()`.
+
+    `config` is the path of a configuration, or the name of a built-in one. All that it lists is there at once.
+    The clock begins at `start`, and only `advance` moves it. The same calls give the same answers.
+
+    With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.
+
+    Raises ConfigError if the configuration is not valid.
+    """
+    return MemoryExchange(config, start=start, traders=traders, seed=seed)

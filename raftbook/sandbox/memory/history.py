@@ -1,0 +1,88 @@
+"""The history without its process: a store in the caller's thread, which answers at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar
+
+from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.questions import Question, answer
+from raftbook.records.history.selection import items_of
+from raftbook.records.history.store import Reader, Store
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
+
+_AnswerT = TypeVar("_AnswerT")
+
+_MOST_WAITING_BYTES: Final = 1 << 20
+"""Events wait until somebody asks, or until they are this large. Many at once cost the store much less."""
+
+
+def answer_of(reader: Reader, question: Question) -> object:
+    """Runs the whole search."""
+    steps = answer(reader, question)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
+
+
+class MemoryHistory:
+    """Stands where a node has its HistoryKeeper. It opens its store when that is first needed."""
+
+    fault: str | None = None
+
+    def __init__(
+        self,
+        state: Callable[[], StateMachine],
+        open_store: Callable[[], Store] = partial(Store, ":memory:", is_durable=False),  # noqa: B008 (it opens nothing)
+    ) -> None:
+        self._state = state
+        self._open_store = open_store
+        self._store: Store | None = None
+        self._index: int | None = None
+        """Up to where the store has to catch up."""
+        self._items: list[bytes] = []
+        self._size_bytes = 0
+
+    @property
+    def store(self) -> Store:
+        """It has all that is applied."""
+        return self._caught_up()
+
+    def executed(self, result: EntryResult) -> None:
+        has_changes = self._state().exchange.feature_level >= CHANGES_LEVEL
+        told = result.events, result.event_count, result.filled, result.filled_count
+        self._items += items_of(*told, has_changes=has_changes)
+        self._size_bytes += len(result.events)
+
+    def applied(self, index: int) -> None:
+        self._index = index
+        if self._size_bytes > _MOST_WAITING_BYTES:
+            self._caught_up()
+
+    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
+        store = self._caught_up()
+        reader = store.connect()
+        try:
+            found = answer_of(reader, question)
+        finally:
+            if not store.is_in_memory:
+                reader.close()
+        assert isinstance(found, kind)
+        return found
+
+    def close(self) -> None:
+        if self._store is not None:
+            self._store.close()
+
+    def _caught_up(self) -> Store:
+        if self._store is None:
+            self._store = self._open_store()
+        if self._index is not None and self._index > self._store.index:
+            self._store.add(self._index, self._items)
+            self._store.pack()
+        self._index, self._items, self._size_bytes = None, [], 0
+        return self._store

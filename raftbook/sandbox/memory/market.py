@@ -1,0 +1,92 @@
+"""The traders of the sandbox, by the clock of an exchange in memory."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Iterator
+from decimal import Decimal
+from typing import Final
+
+from raftbook.basics.near_names import check_symbol
+from raftbook.errors import ConfigError, ProblemError
+from raftbook.sandbox.market.markets import check_supply, pairs_of, values_of
+from raftbook.sandbox.market.prices import Prices, checked_price
+from raftbook.sandbox.market.quoting import units_of
+from raftbook.sandbox.market.traders import Traders
+from raftbook.sandbox.memory.service import MemoryService
+
+_ORIGIN: Final = "traders"
+_STEP_NS: Final = 10**9
+"""The shortest step, which is that of the sandbox."""
+_MOST_STEPS: Final = 150
+
+
+class Market:
+    """The maker quotes at once. Raises ConfigError if the configuration has no money for the traders."""
+
+    def __init__(self, service: MemoryService, seed: object) -> None:
+        config = service.config
+        pairs = pairs_of(config.instruments)
+        if not pairs:
+            raise ConfigError(
+                'the traders need an instrument with a base_asset and a quote_asset; use a configuration such as "spot"'
+            )
+        values = values_of(pairs, {})
+        check_supply(config.assets, values)
+        self._service = service
+        self._exchange = service.state.exchange
+        self._traders = Traders(values, seed)
+        self._prices = Prices(pairs, values, seed)
+        self._first_prices = self._prices.all()
+        self._stepped_at = service.log_time_now
+        service.execute(self._traders.opening(self._exchange), _ORIGIN)
+        for symbol, price in self._first_prices.items():
+            self._follow(symbol, price)
+
+    def steps_until(self, until_ns: int) -> Iterator[int]:
+        """The times of the next steps. The longer the time, the longer the steps: 4 in a minute, and 30 in an hour."""
+        began_at = self._service.log_time_now
+        if until_ns - self._stepped_at >= _STEP_NS and until_ns > began_at:
+            count = min(_MOST_STEPS, math.ceil(math.sqrt((until_ns - began_at) / _STEP_NS) / 2))
+            yield from (began_at + (until_ns - began_at) * number // count for number in range(1, count + 1))
+
+    def step(self) -> None:
+        """The prices wander for the time since the last step, the quotes follow, and the taker trades."""
+        exchange, traders = self._exchange, self._traders
+        duration_ns, self._stepped_at = self._service.log_time_now - self._stepped_at, self._service.log_time_now
+        for symbol, price in self._prices.all().items():
+            instrument = exchange.instruments[symbol]
+            wanted = units_of(price, instrument)
+            if (fair := traders.fair_price(exchange, symbol, wanted)) != wanted:
+                self._prices.set(symbol, fair / 10**instrument.price_decimals)
+        self._prices.wander(duration_ns / _STEP_NS)
+        for symbol, price in self._prices.all().items():
+            wanted = units_of(price, exchange.instruments[symbol])
+            last = exchange.books[symbol].last_price or wanted
+            # A long step stands for many trades. They would have filled the orders on the way, and triggered the stops.
+            if duration_ns > _STEP_NS and traders.orders(exchange, symbol).first_of_users(last, wanted) != wanted:
+                self._follow(symbol, price)
+            if commands := traders.live(exchange, symbol, wanted):
+                self._service.execute(commands, _ORIGIN)
+
+    def set_price(self, symbol: str, price: Decimal) -> None:
+        """Other symbols follow, so that cross rates agree. Raises ProblemError."""
+        check_symbol(symbol, self._exchange.instruments)
+        if symbol not in self._first_prices:
+            detail = f"{symbol} has no traders; they trade only the instruments of the configuration with both assets"
+            raise ProblemError(404, "unknown_symbol", detail)
+        instrument = next(one for one in self._service.config.instruments if one.symbol == symbol)
+        target = checked_price(price, instrument, self._first_prices[symbol])
+        self._move(symbol, target)
+        for other, wanted in self._prices.move(symbol, target).items():
+            self._follow(other, wanted)
+
+    def _follow(self, symbol: str, price: float) -> None:
+        with contextlib.suppress(ProblemError):  # It is halted, for example.
+            self._move(symbol, price)
+
+    def _move(self, symbol: str, price: float) -> None:
+        target = units_of(price, self._exchange.instruments[symbol])
+        for commands in self._traders.move(lambda: self._exchange, symbol, target):
+            self._service.execute(commands, _ORIGIN)

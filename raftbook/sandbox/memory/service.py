@@ -1,0 +1,201 @@
+"""What stands behind the desk in place of a node. Each submission is an entry of the log, and is executed at once."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import MappingProxyType
+from typing import Final
+
+from msgspec.structs import replace
+from prometheus_client.core import Metric
+
+from raftbook import __version__
+from raftbook.cluster.config.cluster import BinanceConfig, Config, NodeConfig, SecurityConfig
+from raftbook.cluster.member.member import CONFIGURATION_ORIGIN, DEFAULT_NOT_AFTER_S
+from raftbook.cluster.node.feed_keeper import FeedKeeper
+from raftbook.cluster.node.known_nodes import known_nodes
+from raftbook.cluster.node.publisher import Publisher
+from raftbook.cluster.node.status import NodeStatus, PeerStatus
+from raftbook.errors import NotEnabledError, NotHeldError
+from raftbook.formats.binary.orders import EncodedOrder, Submission
+from raftbook.notary.notes import KEY_BYTES, Signer
+from raftbook.records.feed import Feed
+from raftbook.sandbox.memory.history import MemoryHistory
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionStep
+from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+NODE: Final = NodeConfig(id="n1", peer_address="in-memory.invalid:2", api_address="in-memory.invalid:1")
+"""No program that is given these addresses reaches anything."""
+
+_OF_THE_CLUSTER: Final = (AddNode, PromoteNode, RemoveNode, RaiseLevel)
+
+
+class MemoryService:
+    """A `Node` of desk/service.py. Its time is `log_time_now`, and only `pass_time` moves it.
+
+    Of `config`, it leaves out the nodes, the keys and the rate limits: it has one caller, who may do everything.
+    """
+
+    node_id = NODE.id
+    origin = f"{NODE.id}.1"
+    voters = (NODE.id,)
+    cluster_id = "0" * 32
+    signer = Signer(NODE.id, bytes(KEY_BYTES))
+    """Its key is no secret, so that runs are repeatable."""
+    earlier_cluster_ids = ()
+    kept_out: Mapping[str, str] = MappingProxyType({})
+    different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
+    next_vote = ""
+    stale_since = None
+    draining = storage_full = False
+    has_joined = ready = reaches_majority = True
+
+    def __init__(self, config: Config, start_ns: int) -> None:
+        limits = replace(config.limits, key_requests_per_s=0, address_requests_per_s=0)
+        self.config = replace(config, nodes=(NODE,), limits=limits, security=SecurityConfig(), binance=BinanceConfig())
+        self.clock = asyncio.get_running_loop().time
+        self.log_time_now = start_ns
+        self.state = StateMachine()
+        self.history = MemoryHistory(lambda: self.state)
+        self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
+        self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
+        self._is_applying = False
+        founding = config.founding_commands_at(start_ns)
+        key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
+        self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
+        self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
+
+    # The log.
+
+    def execute(self, commands: Iterable[Command], origin: str) -> EntryResult:
+        """Without the checks of the desk. When it returns, all holders of a settled contract are paid."""
+        not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
+        encoded = tuple([encode_command(command, not_after) for command in commands])
+        result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
+        while self.state.exchange.has_unfinished_work:
+            self._apply([])
+        return result
+
+    def pass_time(self, until_ns: int) -> None:
+        """Each order expires at its own time, by an empty entry. So does each step of a schedule run."""
+        while (due := self.state.exchange.next_expiry) is not None and due <= until_ns:
+            self.log_time_now = max(self.log_time_now, due)
+            self._apply([])
+        self.log_time_now = until_ns
+
+    def check_whole(self) -> None:
+        if self._is_applying:
+            raise RuntimeError(
+                "this exchange was interrupted in the middle of a command; create another one with raftbook.in_memory()"
+            )
+
+    def _apply(self, runs: Sequence[RawRun]) -> EntryResult:
+        self.check_whole()
+        index, entry = self.state.index + 1, encode_entry(self.log_time_now, runs)
+        self._is_applying = True
+        result = self.state.apply(index, entry)
+        self._publisher.executed(result, self.state.watermarks)
+        self._feed_keeper.executed(result)
+        self.history.executed(result)
+        for observer in (self._publisher, self._feed_keeper, self.history):
+            observer.applied(index)
+        self._is_applying = False
+        while runs and self.state.exchange.has_unfinished_work:  # A leader would log these entries soon.
+            self._apply([])
+        return result
+
+    def _last_sequence(self, origin: str) -> int:
+        return self.state.watermarks.get(origin, 0)
+
+    # What the desk asks for.
+
+    @property
+    def feed(self) -> Feed:
+        return self._feed_keeper.feed
+
+    def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
+        self._feed_keeper.listen(listener, is_interested)
+
+    def check_level(self, command: Command, /) -> None:
+        if isinstance(command, _OF_THE_CLUSTER):
+            raise NotEnabledError("an exchange in memory has the newest feature level and no nodes; use a cluster")
+
+    async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:  # noqa: ARG002
+        reports: list[Report] = []
+        self.enter(commands, reports.extend)
+        return reports
+
+    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
+        decoded = [command.decoded() if isinstance(command, EncodedOrder) else command for command in commands]
+        for command in decoded:
+            self.check_level(command)
+        first_sequence = self._last_sequence(self.origin) + 1
+        self._publisher.listen(self.origin, first_sequence, len(decoded), on_reports)
+        self.execute(decoded, self.origin)
+        return first_sequence
+
+    def enter_for_session(self, _account: str, _steps: Sequence[SessionStep], /) -> int:
+        raise NotEnabledError("an exchange in memory has no FIX sessions; use the sandbox")
+
+    def stop_waiting(self, first_sequence: int) -> None:
+        """Nobody ever waits."""
+
+    async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
+        last = self._last_sequence(origin)
+        if first_sequence + count - 1 > last:
+            raise NotHeldError(f"{origin} has made {last} submissions; copy origin and sequence from a report")
+        return await self._publisher.wait_for_reports(
+            origin, first_sequence, count, watermark=lambda: last, wait_s=wait_s
+        )
+
+    async def wait_applied(self, index: int, *, timeout_s: float) -> None:
+        await self._publisher.wait_for_index(index, applied_index=self.state.index, timeout_s=timeout_s)
+
+    async def wait_joined(self, *, timeout_s: float) -> None:
+        """There is no cluster to join."""
+
+    async def barrier(self, *, timeout_s: float) -> None:  # noqa: ARG002
+        """Every read is linearizable. But as in a cluster, log time catches up with the clock."""
+        if self.state.exchange.time < self.log_time_now:
+            self._apply([])
+
+    # What it tells about itself.
+
+    async def state_digest(self) -> tuple[int, str]:
+        return self.state.index, self.state.state_digest()
+
+    def status(self) -> NodeStatus:
+        index = self.state.index
+        return NodeStatus(
+            node_id=NODE.id,
+            cluster=self.config.cluster.name,
+            role="leader",
+            leader=NODE.id,
+            term=1,
+            commit_index=index,
+            applied_index=index,
+            last_index=index,
+            durable_index=0,
+            base_index=index,
+            digest=self.state.chain_digest.hex(),
+            intake_items=0,
+            connected_peers=(),
+            ready=True,
+            draining=False,
+            storage_full=False,
+            storage_free_bytes=0,
+        )
+
+    def cluster(self) -> list[PeerStatus]:
+        own = PeerStatus(
+            NODE.id, NODE.peer_address, NODE.api_address, reachable=True, release=__version__, newest_level=NEWEST_LEVEL
+        )
+        status = {name: value for name, value in self.status()._asdict().items() if name in PeerStatus._fields}
+        return [own._replace(**status, digest_index=self.state.index)]
+
+    def collect_metrics(self) -> Iterable[Metric]:
+        return ()

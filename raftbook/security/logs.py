@@ -1,0 +1,143 @@
+"""How a node logs: every line is one event with named values, JSON for machines, coloured columns on a terminal.
+
+PySyncObj, websockets and asyncio write through the standard library's logging; their lines take the same way out. On
+that way every line loses the secrets that URLs in it may carry.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import time
+import traceback
+from collections.abc import Callable, Mapping
+from typing import Final, TextIO
+
+import structlog
+from structlog.typing import Processor
+
+from raftbook.errors import ConfigError
+from raftbook.security.redaction import redacted
+
+LEVELS: Final = ("debug", "info", "warning", "error")
+LEVEL_VARIABLE: Final = "RAFTBOOK_LOG_LEVEL"
+
+_traceback_without_values: Final = structlog.processors.ExceptionRenderer(
+    structlog.tracebacks.ExceptionDictTransformer(show_locals=False)
+)
+"""The values of variables can be secrets, and megabytes."""
+
+
+class _Formatter(structlog.stdlib.ProcessorFormatter):
+    """Hides secrets in the finished line, so that no value, message or exception gets past it."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return redacted(super().format(record))
+
+
+def traceback_of(error: BaseException) -> str:
+    """The traceback as Python prints it, without the secrets that URLs in it may carry."""
+    return redacted("".join(traceback.format_exception(error)))
+
+
+def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | None = None) -> None:
+    """Sends all logs of this process to `stream`, or to standard error, each with a UTC time, its level and the node.
+
+    What strangers provoke is limited (LogLimit). The least level shown is RAFTBOOK_LOG_LEVEL, `info` without it.
+    May be called again; the last call counts.
+    ConfigError if the level is not valid.
+    """
+    level = environ.get(LEVEL_VARIABLE, "info").lower()
+    if level not in LEVELS:
+        raise ConfigError(
+            f"variable {LEVEL_VARIABLE}: {level!r} is not a log level; set it to one of {', '.join(LEVELS)}"
+        )
+    stream = stream or sys.stderr
+
+    def add_node(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
+        event["node"] = node_id
+        return event
+
+    every_line: list[Processor] = [
+        structlog.contextvars.merge_contextvars,
+        structlog.stdlib.add_logger_name,
+        structlog.stdlib.add_log_level,
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        add_node,
+    ]
+    if stream.isatty():
+        rendering: list[Processor] = [structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)]
+    else:
+        rendering = [_traceback_without_values, structlog.processors.JSONRenderer()]
+    handler = logging.StreamHandler(stream)
+    handler.setFormatter(
+        _Formatter(
+            foreign_pre_chain=[*every_line, structlog.stdlib.ExtraAdder()],
+            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *rendering],
+        )
+    )
+    root = logging.getLogger()
+    root.handlers = [handler]
+    root.setLevel(level.upper())
+    limit = LogLimit()
+    for name in PROVOKED:
+        logging.getLogger(name).filters = [limit]
+    # At level debug, it writes every header and frame as it was sent, API keys included.
+    logging.getLogger("websockets").setLevel(max(root.level, logging.INFO))
+    # httpx logs each request as information, and an instance sends three a second.
+    logging.getLogger("httpx").setLevel(logging.DEBUG if root.level == logging.DEBUG else logging.WARNING)
+    structlog.configure(
+        processors=[
+            structlog.stdlib.filter_by_level,
+            *every_line,
+            structlog.stdlib.ProcessorFormatter.wrap_for_formatter,
+        ],
+        wrapper_class=structlog.stdlib.BoundLogger,
+        logger_factory=structlog.stdlib.LoggerFactory(),
+        # Cached loggers would keep the configuration of their first use.
+        cache_logger_on_first_use=False,
+    )
+
+
+INTERVAL_S: Final = 1.0
+
+PROVOKED: Final = (
+    "websockets.server",
+    "raftbook.serving.server.server",
+    "raftbook.serving.server.http_protocol",
+    "raftbook.serving.server.websocket_protocol",
+    "raftbook.serving.doors.fix.connection",
+)
+"""Loggers of what clients do before they are known. A client that connects often must not fill the disk."""
+
+_MOST_EVENTS: Final = 100
+"""Each place in the source has one event. This limit is for libraries that write values into their messages."""
+
+
+class LogLimit(logging.Filter):
+    """Passes one record of each event in INTERVAL_S, which says in `unlogged` how many came since the last one."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        super().__init__()
+        self._clock = clock
+        self._logged_at_s: dict[object, float] = {}
+        self._unlogged: dict[object, int] = {}
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        # structlog's records have a dictionary in the place of the message.
+        fields: object = record.msg
+        event = fields.get("event") if isinstance(fields, dict) else record.msg
+        if event not in self._logged_at_s and len(self._logged_at_s) >= _MOST_EVENTS:
+            event = None
+        now_s = self._clock()
+        if now_s - self._logged_at_s.get(event, float("-inf")) < INTERVAL_S:
+            self._unlogged[event] = self._unlogged.get(event, 0) + 1
+            return False
+        self._logged_at_s[event] = now_s
+        unlogged = self._unlogged.pop(event, 0)
+        if unlogged:
+            if isinstance(fields, dict):
+                fields["unlogged"] = unlogged
+            else:
+                record.unlogged = unlogged
+        return True

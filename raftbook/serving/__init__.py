@@ -1,0 +1,1 @@
+"""How clients reach the exchange. README.md explains the design."""

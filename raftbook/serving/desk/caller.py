@@ -1,0 +1,188 @@
+"""Who sends a request, or has a connection, and what this caller may do."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from raftbook.errors import ProblemError
+from raftbook.formats.binary.orders import EncodedOrder, Submission
+from raftbook.security.rate_limits import RequestLimit
+from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
+from raftbook.vocabulary.records import KeyRecord, NodeRecord
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
+
+NO_KEY: Final = "this server requires an API key; send `authenticate` first"
+
+
+class Rules:
+    """What holds for all callers of a desk. A limit of 0 means no limit.
+
+    `current` returns the latest record of a key, or raises a 401 problem. Without it, no keys are required.
+    """
+
+    def __init__(
+        self,
+        address_requests_per_s: int = 0,
+        key_requests_per_s: int = 0,
+        current: Callable[[KeyRecord], KeyRecord] | None = None,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.of_addresses = RequestLimit("address", address_requests_per_s, clock)
+        self.of_keys = RequestLimit("key", key_requests_per_s, clock)
+        self.current = current
+
+
+class Caller:
+    """If no keys are required, a caller may do everything. Otherwise it may do nothing until it has signed in.
+
+    The checks raise a 401, 403 or 429 problem.
+    """
+
+    def __init__(self, rules: Rules, address: str) -> None:
+        self.rules = rules
+        self.address = address
+        self.record: KeyRecord | None = None
+        self.has_submitted = False
+
+    @property
+    def name(self) -> str:
+        """Its key, or else its address."""
+        return self.address if self.record is None else self.record.key_id
+
+    # Its key.
+
+    def sign_in(self, record: KeyRecord) -> None:
+        """`record` is a key that the caller has proved to have; see keys.py. Counts a request for that key."""
+        self.rules.of_keys.take(record.key_id)
+        self.record = record
+
+    def sign_in_connection(self, record: KeyRecord) -> None:
+        """Like `sign_in`, but only the requests that follow count."""
+        self.record = record
+
+    @property
+    def lacks_key(self) -> bool:
+        return self.record is None and self.rules.current is not None
+
+    def check_has_key(self) -> None:
+        if self.lacks_key:
+            raise ProblemError(401, "unauthenticated", NO_KEY)
+
+    def check_current(self) -> None:
+        """Checks that the key has not been revoked since it was last looked up."""
+        if self.record is not None and self.rules.current is not None:
+            self.record = self.rules.current(self.record)
+
+    # How often it asks.
+
+    def count_request(self) -> None:
+        """Counts a request on a connection. The key is looked up again for each."""
+        self.rules.of_addresses.take(self.address)
+        if self.record is not None:
+            self.check_current()
+            self.rules.of_keys.take(self.record.key_id)
+
+    def count_more(self, count: int) -> None:
+        """Counts further requests that came with a counted one, even beyond the limits."""
+        if count > 0:
+            self.rules.of_addresses.charge(self.address, count)
+            if self.record is not None:
+                self.rules.of_keys.charge(self.record.key_id, count)
+
+    def count_orders(self, command: object) -> None:
+        """Call this for a command that was counted as one request. A list counts once for each of its orders."""
+        if isinstance(command, NewList):
+            self.count_more(len(command.orders) - 1)
+
+    # What it may do.
+
+    @property
+    def is_unrestricted(self) -> bool:
+        """Whether `count_request` and `check_command` pass everything."""
+        return self.rules.current is None and not self.rules.of_addresses.is_set
+
+    @property
+    def sees_all(self) -> bool:
+        """Whether the caller may see the orders of all accounts."""
+        return not self.lacks_key if self.record is None else ALL_ACCOUNTS in self.record.accounts
+
+    def is_for(self, account: str) -> bool:
+        return not self.lacks_key if self.record is None else self.record.is_for(account)
+
+    def check_role(self, role: Role) -> None:
+        self.check_has_key()
+        record = self.record
+        if record is not None and record.role < role:
+            article = "an" if role is Role.ADMIN else "a"
+            raise _forbidden(
+                f"key {record.key_id} ({record.name}) is a {record.role.label} key, but this request needs "
+                f"{article} {role.label} key; an administrator can create one with `raftbook account create`"
+            )
+
+    def check_account(self, account: str) -> None:
+        self.check_has_key()
+        record = self.record
+        if record is not None and not record.is_for(account):
+            accounts = ", ".join(record.accounts) or "no account"
+            raise _forbidden(
+                f"key {record.key_id} ({record.name}) is for {accounts}, not for {account}; use a key for that account"
+            )
+
+    def check_sees_digests(self) -> None:
+        """Checks that the caller may see digests and checksums. They cover private events, which could be guessed."""
+        self.check_has_key()
+        if not self.sees_all:
+            raise _forbidden(
+                "digests and checksums are shown only to keys for all accounts; an administrator can create one with "
+                "`raftbook account create NAME --role read --accounts '*'`"
+            )
+
+    def accounts_for(self, account: str | None) -> tuple[str, ...] | None:
+        """The accounts that an answer may have: `account`, or all of the caller's key. None means every account."""
+        self.check_has_key()
+        if account is not None:
+            self.check_account(account)
+            return (account,)
+        return None if self.record is None or self.sees_all else self.record.accounts
+
+    def check_command(self, command: Submission) -> None:
+        """Checks that the caller may submit `command`."""
+        if self.rules.current is None:
+            return
+        if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
+            self.check_role(Role.TRADE)
+            self.check_account(command.account)
+        else:
+            self.check_role(Role.ADMIN)
+
+    def check_certificate(self, _: NodeRecord, /) -> None:
+        """Checks that the caller may get a certificate for this node."""
+        self.check_role(Role.ADMIN)
+
+
+class JoiningCaller(Caller):
+    """A machine with a join token. It may add one new node, and get what this node needs until it is removed."""
+
+    def __init__(self, caller: Caller, invitation: str, check_unspent: Callable[[], None]) -> None:
+        super().__init__(caller.rules, caller.address)
+        self.record = KeyRecord(invitation, "join token", Role.READ, (), "", 0)
+        self._invitation = invitation
+        self._check_unspent = check_unspent
+
+    def check_current(self) -> None:
+        self._check_unspent()
+
+    def check_command(self, command: Submission) -> None:
+        self.check_current()  # Its node may have been removed while the body arrived.
+        if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
+            raise _forbidden("this token is for one new node without a vote")
+
+    def check_certificate(self, node: NodeRecord, /) -> None:
+        if node.invitation != self._invitation:
+            raise _forbidden(f"this token has not added {node.node_id}")
+
+
+def _forbidden(detail: str) -> ProblemError:
+    return ProblemError(403, "forbidden", detail)

@@ -1,0 +1,227 @@
+"""What all doors talk to. A node has a desk (node_desk.py), and so has a shard gateway (sharding/desk.py)."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Final, NamedTuple
+
+import structlog
+
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import BusyError, ProblemError, RaftbookError
+from raftbook.records.feed import Channel
+from raftbook.serving.desk.caller import Caller, Rules
+from raftbook.serving.desk.disclosure import ReportWriter
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.keys import Keys
+from raftbook.serving.desk.request import Answer, Request, refused
+from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.server.formats.slices import Slices
+from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.types import Role
+
+_log = structlog.get_logger()
+
+NOT_AUTHENTICATED: Final = 4001
+"""The code with which a connection ends that has no valid key."""
+
+Place = tuple[str, ...]
+"""The name of a subscription. A connection has one subscription of each name."""
+
+
+class Client(NamedTuple):
+    """How the desk reaches the client of a connection."""
+
+    outlet: Outlet
+    answer: Answer = lambda _: None
+    tell_stale: Callable[[int | None, str | None], None] = lambda _since, _symbol: None
+    """Since when prices may be out of date, or None if they are fresh again. With a symbol, it is only about that."""
+
+
+class SubscriptionOptions(NamedTuple):
+    """How a subscriber wants its messages. Without `after`, the first one is a snapshot."""
+
+    encoding: Encoding
+    after: int | None
+    interval_s: float
+    fail: Callable[[Exception], None]
+    """Called if the subscription ends later with an error."""
+
+
+class Desk(ABC):
+    """Use it only on the event loop of its process. Without `keys`, no keys are required."""
+
+    def __init__(self, limits: LimitsConfig, rules: Rules, keys: Keys | None = None) -> None:
+        self.limits = limits
+        self.keys = keys
+        self.slices = Slices()
+        self._rules = rules
+
+    def admit(self, address: str) -> Caller:
+        """The caller of a new request. Raises a 429 problem if its address sends too many."""
+        self._rules.of_addresses.take(address)
+        return Caller(self._rules, address)
+
+    @abstractmethod
+    def visit(self, caller: Caller, client: Client) -> Visit:
+        """Begins a connection. The door must close the visit."""
+
+    def reading(self, caller: Caller, size: int) -> AbstractAsyncContextManager[None]:
+        """Use this around the work on an answer from `size` orders. Large ones take turns."""
+        return self.slices.reading(caller.name, size)
+
+    async def encoded(self, caller: Caller, document: object, media_type: str) -> list[bytes]:
+        """The answer to a request, in pieces. Raises a 401 problem if the key was revoked while the request waited.
+
+        A caller always learns what became of its commands.
+        """
+        if not caller.has_submitted:
+            caller.check_current()
+        return await self.slices.encoded(document, media_type)
+
+
+class Visit(ABC):
+    """One connection. It ends when its key is revoked, and when it reads too slowly (feeds/outlet.py)."""
+
+    TAKES_COMMANDS = True
+    """Whether a door may read a Command itself, which is faster. Otherwise each must come from `command_of`, and the
+    cluster that gets it checks the rights."""
+
+    def __init__(self, desk: Desk, caller: Caller, client: Client) -> None:
+        self.caller = caller
+        self.client = client
+        self._limits = desk.limits
+        self._canceled_at_end: dict[str, CancelAll] = {}
+        if desk.keys is not None:
+            desk.keys.watch(self)
+
+    def end_if_revoked(self) -> None:
+        try:
+            self.caller.check_current()
+        except ProblemError as problem:
+            self.client.outlet.socket.end(NOT_AUTHENTICATED, problem.detail)
+
+    async def close(self) -> None:
+        """Call this when the client is gone. Its commands are executed, but get no answer."""
+        self.client = Client(self.client.outlet)  # The door refers to this visit, so drop the references to the door.
+        for place in list(self.subscriptions):
+            self.unsubscribe(place)
+        await self._finish()
+        for command in self._canceled_at_end.values():
+            try:
+                await self._cancel_all(command)
+            except RaftbookError as error:
+                _log.warning("orders not canceled after a disconnection", account=command.account, error=str(error))
+
+    # Commands.
+
+    def enter(self, requests: Sequence[Request]) -> None:
+        """Enters the commands in their order, after all earlier ones of this visit. It never waits.
+
+        Each gets exactly one answer: a report, or a problem. A command has no task, future or timer of its own.
+        """
+        room = self._limits.max_outstanding_per_connection - self.outstanding
+        if len(requests) > room or not self.caller.is_unrestricted:
+            requests = self._allowed(requests, room)
+        if requests:
+            self._enter(requests)
+
+    def _allowed(self, requests: Sequence[Request], room: int) -> list[Request]:
+        """Answers the others."""
+        allowed: list[Request] = []
+        others: list[Request] = []
+        for request in requests:
+            caller = request.caller or self.caller
+            try:
+                caller.check_has_key()
+                if len(allowed) >= room:
+                    raise BusyError(
+                        f"{self._limits.max_outstanding_per_connection} commands of this connection are waiting for an "
+                        "answer, which is the limit; wait for some of the answers"
+                    )
+                if request.caller is None:
+                    caller.count_request()
+                if self.TAKES_COMMANDS:
+                    caller.check_command(request.command)
+                caller.count_orders(request.command)
+            except RaftbookError as error:
+                others += refused([request], error)
+            else:
+                allowed.append(request)
+        if others:
+            self.client.answer(others)
+        return allowed
+
+    def cancel_on_close(self, account: str) -> None:
+        """Cancels all orders of the account when this visit has ended."""
+        command = CancelAll(account)
+        self.caller.count_request()
+        self.caller.check_command(command)
+        if account not in self._canceled_at_end:
+            self.check_room(len(self._canceled_at_end), "accounts whose orders it cancels")
+        self._canceled_at_end[account] = command
+
+    # Feeds.
+
+    def subscribe(self, channel: Channel, options: SubscriptionOptions) -> None:
+        """Replaces an earlier subscription to the channel. Raises ProblemError."""
+        self.caller.count_request()
+        self.caller.check_role(Role.READ)
+        if isinstance(account := channel.names().get("account"), str):
+            self.caller.check_account(account)
+        place = self.place_of(channel)
+        if place not in self.subscriptions:
+            self.check_room(len(self.subscriptions))
+        self._subscribe(place, channel, options)
+
+    def check_room(self, count: int, what: str = "subscriptions") -> None:
+        """Raises a 429 problem if a connection with `count` of `what` may have no more."""
+        if count >= self._limits.max_subscriptions_per_connection:
+            detail = f"this connection has {count} {what}, which is the limit; open another connection for more"
+            raise ProblemError(429, "too_many_subscriptions", detail)
+
+    # What a node and a shard gateway do differently.
+
+    @property
+    @abstractmethod
+    def outstanding(self) -> int:
+        """How many commands have no answer yet."""
+
+    @property
+    @abstractmethod
+    def subscriptions(self) -> Collection[Place]: ...
+
+    @abstractmethod
+    def command_of(self, op: str, fields: Mapping[str, object]) -> object:
+        """The `command` of a Request, from the fields of its JSON. Raises InvalidCommandError or ProblemError."""
+
+    @abstractmethod
+    def writer(self) -> ReportWriter:
+        """Writes reports as the caller may see them. Use it without awaiting."""
+
+    def warnings(self, _executed: Sequence[Request], /) -> Mapping[Request, str]:
+        """The warnings about these commands, which are rejected or about lists. See report_warnings.py."""
+        return {}
+
+    @abstractmethod
+    def place_of(self, channel: Channel) -> Place: ...
+
+    @abstractmethod
+    def unsubscribe(self, place: Place) -> int | None:
+        """Returns the position of the subscriber, or None if there was no such subscription."""
+
+    @abstractmethod
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None: ...
+
+    @abstractmethod
+    def _enter(self, requests: Sequence[Request]) -> None: ...
+
+    @abstractmethod
+    async def _finish(self) -> None:
+        """Returns when all commands have been passed on."""
+
+    @abstractmethod
+    async def _cancel_all(self, command: CancelAll) -> None:
+        """Enters the command. The client is gone, so nobody gets the answer."""

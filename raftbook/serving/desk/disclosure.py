@@ -1,0 +1,103 @@
+"""What a caller may see of a report.
+
+A report has everything that its command caused: also trades with orders of others, and the new states of those orders.
+A caller with a key for some accounts gets the events of these accounts, and what is public.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, final
+
+from librt.strings import BytesWriter
+from msgspec import Raw
+
+from raftbook.formats.json import Json, dumps, event_to_json, report_to_json
+from raftbook.formats.json.report_text import write_report
+from raftbook.records.feed.accounts import accounts_of, is_public, without_others
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.events import Event
+from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.records import Instrument
+
+MANY_EVENTS: Final = 100
+"""A report with more events is written in slices."""
+_Raw: Final = Raw
+
+
+@final
+class ReportWriter:
+    """Writes reports as one caller may see them. They must be its own (`is_own`). JSON stays as it is."""
+
+    def __init__(self, instruments: Mapping[str, Instrument], caller: Caller) -> None:
+        self.instruments = instruments
+        self._caller = caller
+        self._sees_all = caller.sees_all
+        self._out = BytesWriter()
+
+    def shown(self, execution: Execution) -> Execution:
+        """The execution without what the caller may not see."""
+        # If a command about an order has only one event, that event is about this order.
+        if self._sees_all or (execution.event_count == 1 and execution.order_at != NONE):
+            return execution
+        is_own = self._caller.is_for
+        events = [without_others(event, is_own) for event in _visible(execution, self._caller)]
+        return execution.replaced(events=tuple(events))
+
+    def write(self, out: BytesWriter, report: Report | Json) -> None:
+        """The report as JSON text, at the end of `out`."""
+        execution = report.execution if isinstance(report, Report) else None
+        if execution is None:
+            out.write(dumps(self.json(report)))
+        else:
+            write_report(out, self.shown(execution), self.instruments)
+
+    def json(self, report: Report | Json) -> Json:
+        if not isinstance(report, Report):
+            return report
+        execution = None if report.execution is None else self.shown(report.execution)
+        return report_to_json(report.origin, report.sequence, execution, self.instruments)
+
+    def document(self, report: Report | Json) -> Json | Raw:
+        """The report in an HTTP answer. The events of a long one are Items."""
+        if not isinstance(report, Report):
+            return report
+        execution = report.execution
+        if execution is None or execution.event_count <= MANY_EVENTS:
+            self._out.truncate(0)
+            self.write(self._out, report)
+            return _Raw(self._out.getvalue())
+        # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
+        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self.instruments)
+        if self._sees_all:
+            events = execution.each_event()
+            json["events"] = Items(range(execution.event_count), lambda _: self._event_json(next(events)))
+        else:
+            json["events"] = Items(_visible(execution, self._caller), self._event_json)
+        return json
+
+    def _event_json(self, event: Event) -> Json:
+        return event_to_json(without_others(event, self._caller.is_for), self.instruments)
+
+
+def is_own(execution: Execution, caller: Caller) -> bool:
+    """Whether an account of the caller submitted it. Always true if the caller may see all accounts."""
+    if caller.sees_all:
+        return True
+    if execution.order is not None:
+        return caller.is_for(execution.order.account)
+    if execution.orders:
+        return caller.is_for(execution.orders[0].account)
+    return any(not is_public(last) and _concerns(last, caller) for last in execution.events[-1:])
+
+
+def _concerns(event: Event, caller: Caller) -> bool:
+    return any(caller.is_for(account) for account in accounts_of(event))
+
+
+def _visible(execution: Execution, caller: Caller) -> tuple[Event, ...]:
+    if caller.sees_all:
+        return execution.events
+    return tuple(event for event in execution.events if is_public(event) or _concerns(event, caller))

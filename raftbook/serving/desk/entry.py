@@ -1,0 +1,333 @@
+"""How commands enter a node, from any door.
+
+    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ a large mass cancel? ──▶ key still valid? ──▶ intake
+
+An `OrderEntry` takes these steps for commands that are answered one by one. Each connection has one, and all requests
+with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
+or if it may have to wait before it is entered, which would hold up the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, cast, final
+
+from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
+from raftbook.formats.binary.orders import Submission
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.feeds.alarm import Alarm
+from raftbook.serving.desk.mass_cancels import cancel_before, with_canceled
+from raftbook.serving.desk.request import Answer, Request, refused
+from raftbook.serving.desk.service import Service
+from raftbook.serving.server.formats.problems import draining_problem
+from raftbook.vocabulary.commands import CancelAll, ClearBook, Command
+from raftbook.vocabulary.events import OrderEvent
+from raftbook.vocabulary.execution import Report
+
+PART: Final = 1_000
+"""How many commands of one request are entered at a time."""
+DEFINITE_S: Final = 1.0
+"""The least time to wait for the report of a `cancel_all` whose orders are already canceled."""
+
+_NEVER: Final = float("inf")
+_CancelAll: Final = CancelAll
+_ClearBook: Final = ClearBook
+
+
+def _is_mass_cancel(command: object) -> bool:
+    return type(command) is _CancelAll or type(command) is _ClearBook
+
+
+def check_not_draining(service: Service) -> None:
+    if service.draining:
+        raise draining_problem()
+
+
+async def _prepare(
+    service: Service, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
+) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
+    """Waits until the node has joined, and cancels most orders of each mass cancel at the start of `commands`.
+
+    Returns the time of the loop until which to wait for reports, and the canceled orders by the place of their command.
+    A mass cancel after another command must wait for it, since that may trade with the orders, or change them.
+    """
+    clock = asyncio.get_running_loop().time
+    until = clock() + wait_s
+    if not service.has_joined:
+        await service.wait_joined(timeout_s=wait_s)
+    caller.check_current()
+    when_joined()
+    canceled = {}
+    prepared = set()
+    for place, command in enumerate(commands):
+        if not isinstance(command, CancelAll) and not isinstance(command, ClearBook):
+            break
+        whose = command.account if isinstance(command, CancelAll) else f"book {command.symbol}"
+        if whose not in prepared and (events := await cancel_before(service, command, wait_s)):
+            canceled[place] = events
+        prepared.add(whose)
+    if canceled:
+        caller.check_current()
+        until = max(until, clock() + DEFINITE_S)
+    return until, canceled
+
+
+async def _submit_together(
+    service: Service, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+) -> Sequence[Report]:
+    """Very many commands are entered in parts, with commands of others between them.
+
+    But a client that does not wait asks for the reports by consecutive numbers, so its commands are entered together.
+    """
+    check_not_draining(service)
+    until, canceled = await _prepare(service, caller, commands, wait_s, when_joined)
+    clock = asyncio.get_running_loop().time
+    reports: list[Report] = []
+    while len(reports) < len(commands):
+        left_s = max(0.0, until - clock())
+        size = PART if left_s and not service.draining else len(commands)
+        try:
+            reports += await service.submit(commands[len(reports) : len(reports) + size], wait_s=left_s)
+        except (BusyError, StorageFullError) as error:
+            if not reports:
+                raise
+            raise OutcomeUnknownError(
+                f"the first {len(reports)} commands were taken, and the others were not: {error}; submit the others "
+                "again"
+            ) from error
+    for place, events in canceled.items():
+        reports[place] = with_canceled(reports[place], events)
+    return reports
+
+
+@final
+class _Entered:
+    """Commands that the node has taken together. None stands for one that has its answer."""
+
+    __slots__ = ("first_sequence", "requests", "since", "waiting_count")
+
+    def __init__(self, requests: list[Request], since: float) -> None:
+        self.first_sequence = 0
+        self.requests: list[Request | None] = [*requests]
+        self.waiting_count = len(requests)
+        self.since = since
+        """A time of the loop."""
+
+
+def _nothing(*_: object) -> None:
+    pass
+
+
+class OrderEntry:
+    """The commands of one connection that have no answer yet. `Visit.enter` has checked that the caller may send them.
+
+    All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are answered
+    together.
+    """
+
+    def __init__(self, service: Service, caller: Caller, answer: Answer) -> None:
+        self._service = service
+        self._caller = caller
+        self._answer = answer
+        self._arrived: list[Request] = []
+        """Commands that go to the node in this turn, or after the first of them is prepared."""
+        self._preparing: asyncio.Task[None] | None = None
+        self._entered: dict[int, _Entered] = {}
+        """By first sequence: those of which some wait for their answers."""
+        self._waiting_count = 0
+        self._reported: list[tuple[_Entered, Sequence[Report]]] = []
+        """Reports that are answered in this turn."""
+        self._alarm = Alarm()
+
+    @property
+    def outstanding(self) -> int:
+        return len(self._arrived) + self._waiting_count
+
+    def enter(self, requests: Sequence[Request]) -> None:
+        if not self._arrived:
+            asyncio.get_running_loop().call_soon(self.hand_over)
+        self._arrived.extend(requests)
+
+    async def close(self) -> None:
+        """Returns when the node has all commands. They get no answer."""
+        self._answer = _nothing
+        self.hand_over()
+        while self._preparing is not None:
+            await self._preparing
+        self._alarm.cancel()
+        for first_sequence in self._entered:
+            self._service.stop_waiting(first_sequence)
+        self._entered.clear()
+        self._waiting_count = 0
+        self._reported.clear()
+
+    def hand_over(self) -> None:
+        """Enters the commands before the first one that may have to wait, and begins to prepare that one."""
+        if self._preparing is not None or not self._arrived:
+            return
+        if self._service.draining:
+            arrived, self._arrived = self._arrived, []
+            self._answer(refused(arrived, draining_problem()))
+            return
+        ready_count = 0
+        if self._service.has_joined:
+            for request in self._arrived:
+                if _is_mass_cancel(request.command):
+                    break
+                ready_count += 1
+        ready, self._arrived = self._arrived[:ready_count], self._arrived[ready_count:]
+        if ready:
+            self._enter(ready)
+        if self._arrived:
+            self._preparing = asyncio.create_task(self._prepare_first())
+
+    async def _prepare_first(self) -> None:
+        request = self._arrived[0]
+        try:
+            caller = request.caller or self._caller
+            until, canceled = await _prepare(self._service, caller, [request.command], request.wait_s, _nothing)
+        except Exception as error:  # noqa: BLE001 (it is the answer)
+            self._answer(refused([request], error))
+        else:
+            request.canceled = canceled.get(0, ())
+            request.wait_s = until - asyncio.get_running_loop().time()
+            self._enter([request])
+        del self._arrived[0]
+        self._preparing = None
+        self.hand_over()
+
+    def _enter(self, requests: list[Request]) -> None:
+        entered = _Entered(requests, asyncio.get_running_loop().time())
+        commands = [request.command for request in requests]
+        try:
+            self._caller.check_current()  # The key may have been revoked in this turn.
+            for request in requests:
+                if request.caller is not None:
+                    request.caller.check_current()
+            entered.first_sequence = self._service.enter(commands, partial(self._take_reports, entered))
+        except Exception as error:  # noqa: BLE001 (it is the answer)
+            if len(requests) > 1 and isinstance(error, RaftbookError):
+                for request in requests:  # The node may take some of them.
+                    self._enter([request])
+            else:
+                self._answer(refused(requests, error))
+            return
+        self._entered[entered.first_sequence] = entered
+        self._waiting_count += len(requests)
+        self._give_up_overdue(entered, entered.since)
+
+    def _stop_waiting(self, entered: _Entered, sequence: int) -> Request | None:
+        """Removes a request so that it can be answered. Returns None if it has been answered before."""
+        request = entered.requests[sequence - entered.first_sequence]
+        if request is not None:
+            entered.requests[sequence - entered.first_sequence] = None
+            entered.waiting_count -= 1
+            self._waiting_count -= 1
+            if entered.waiting_count == 0:
+                del self._entered[entered.first_sequence]
+                self._service.stop_waiting(entered.first_sequence)
+        return request
+
+    # Commands that were executed.
+
+    def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
+        if not self._reported:
+            # Answer later in this turn, so that the node can first go on with the log.
+            asyncio.get_running_loop().call_soon(self._tell)
+        self._reported.append((entered, reports))
+
+    def _tell(self) -> None:
+        reported, self._reported = self._reported, []
+        answered: list[Request] = []
+        for entered, reports in reported:
+            for report in reports:
+                request = self._stop_waiting(entered, report.sequence)
+                if request is None:
+                    continue
+                if report.execution is None:
+                    request.problem = NotHeldError.of_report(report.origin, report.sequence)
+                else:
+                    request.report = with_canceled(report, request.canceled) if request.canceled else report
+                answered.append(request)
+        if answered:
+            self._answer(answered)
+
+    # Commands that were not executed in time.
+
+    def _give_up(self) -> None:
+        self._tell()
+        now = asyncio.get_running_loop().time()
+        for entered in list(self._entered.values()):
+            self._give_up_overdue(entered, now)
+
+    def _give_up_overdue(self, entered: _Entered, now: float) -> None:
+        """Answers `pending` to those of them whose time is over, and sets the alarm for the others."""
+        soonest = _NEVER
+        sequence = entered.first_sequence
+        overdue: list[Request] = []
+        for request in entered.requests:
+            if request is not None:
+                deadline = entered.since + request.wait_s
+                if deadline <= now:
+                    self._stop_waiting(entered, sequence)
+                    request.report = Report(self._service.origin, sequence, None)
+                    overdue.append(request)
+                elif deadline < soonest:
+                    soonest = deadline
+            sequence += 1
+        if overdue:
+            self._answer(overdue)
+        if entered.waiting_count > 0:
+            self._alarm.set(soonest, self._give_up)
+
+
+async def awaited(
+    enter: Callable[[Sequence[Request]], None], caller: Caller, command: Command, wait_s: float
+) -> Report:
+    """Enters one command, and returns its report. Its answer must go to `wake`. Raises RaftbookError."""
+    caller.has_submitted = True
+    answered = asyncio.get_running_loop().create_future()
+    request = Request(command, wait_s, answered)
+    request.caller = caller
+    enter([request])
+    await answered
+    report = request.report
+    if not isinstance(report, Report):
+        raise request.take_problem()
+    return report
+
+
+def wake(requests: Sequence[Request]) -> None:
+    for request in requests:
+        answered = cast("asyncio.Future[None]", request.label)
+        if not answered.done():  # Its task may have been canceled.
+            answered.set_result(None)
+
+
+@final
+class RequestEntry:
+    """The commands of all requests that wait for their reports. `nobody` is a caller without a key."""
+
+    def __init__(self, service: Service, nobody: Caller) -> None:
+        self._service = service
+        self._shared = OrderEntry(service, nobody, wake)
+
+    async def submit(
+        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+    ) -> Sequence[Report]:
+        """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
+
+        If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
+        before the first command is entered, when the node has the state of the cluster.
+        """
+        for command in commands:
+            caller.check_command(command)
+            caller.count_orders(command)
+        caller.has_submitted = True
+        if len(commands) != 1 or _is_mass_cancel(commands[0]) or not self._service.has_joined:
+            self._shared.hand_over()  # Earlier requests go first.
+            return await _submit_together(self._service, caller, commands, wait_s, when_joined)
+        when_joined()
+        return [await awaited(self._shared.enter, caller, commands[0], wait_s)]

@@ -1,0 +1,527 @@
+"""Sends the feeds to their subscribers. Each message is encoded once for all of them.
+
+Subscribers of the same channel, encoding and interval are a group. Nearly always, all members of a group have the same
+position. So one block of frames is encoded for them, and each subscriber costs one write.
+
+A delivery follows each turn of the node's loop in which entries were applied. After it, the node has REST times as long
+for its other work before the next one. A snapshot follows the rule for large reads (slices.py), and is written once for
+all members of a group that wait for it. A subscriber that is far behind catches up in steps,
+without the rest between deliveries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from math import inf
+from typing import Final, NamedTuple, Protocol, runtime_checkable
+
+from raftbook.basics.near_names import check_symbol
+from raftbook.errors import ProblemError, RaftbookError
+from raftbook.records.feed import Feed, MarketChannel
+from raftbook.records.feed.channels import OwnFormat, Snapshot
+from raftbook.records.feed.feed import FeedEntry
+from raftbook.records.feed.symbol_feed import FeedUpdate
+from raftbook.serving.desk.feeds.alarm import Alarm
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.server.conversation import TRY_AGAIN_LATER
+from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces
+from raftbook.serving.server.formats.media_types import CBOR, JSON
+from raftbook.serving.server.formats.problems import problem_of, unexpected
+from raftbook.serving.server.formats.slices import Items, Slices, pieces_of
+
+REST: Final = 2
+"""At most a third of the loop's time goes into delivery."""
+SLICE_S: Final = 0.005
+"""After this time, a delivery goes on with its other groups in the next turn of the loop."""
+STEP_EVENTS: Final = 1_000
+"""A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
+MERGED_STEP_EVENTS: Final = 10_000
+"""The same if the updates of an interval are merged. With more events, an interval has several updates."""
+AHEAD_WAIT_S: Final = 5.0
+"""How long a subscriber that is ahead of this node waits for it to catch up."""
+
+
+class MessageChannel(Protocol):
+    """A channel that makes its own messages: one of an account, or of another API than /v1.
+
+    A message that is bytes is sent as it is.
+    """
+
+    @property
+    def key(self) -> tuple[str, ...]: ...
+    def head(self, feed: Feed) -> int: ...
+    def size(self, feed: Feed) -> int:
+        """How many orders or levels a snapshot looks at."""
+
+    def snapshot(self, feed: Feed) -> Snapshot | Iterator[bytes]:
+        """Only an OwnFormat makes bytes: the pieces of one message. The state is read before the first one comes."""
+
+    def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
+        """None if the feed no longer has everything after `position`. Then `snapshot` is sent."""
+
+
+@runtime_checkable
+class EntryChannel(Protocol):
+    """A channel whose positions are log indexes, and that can tell some entries without the later ones."""
+
+    def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
+        """`entries` are the next ones after `position`. There is at least one."""
+
+
+@runtime_checkable
+class UpdateChannel(Protocol):
+    """A channel whose positions are sequences of a symbol, and that can tell some updates without the later ones."""
+
+    @property
+    def symbol(self) -> str: ...
+    def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
+        """`updates` are the next ones after `position`. There is at least one."""
+
+
+@dataclass(slots=True)
+class FeedFigures:
+    """The number of subscriptions now, and since the node started: connections closed with 4008, messages, bytes."""
+
+    subscriptions: int = 0
+    dropped: int = 0
+    messages_sent: int = 0
+    bytes_sent: int = 0
+
+
+class Block(NamedTuple):
+    """Frames of consecutive messages."""
+
+    frames: bytes
+    message_count: int
+
+
+@dataclass(slots=True, eq=False)
+class Subscription:
+    """The subscriber has everything up to `position`."""
+
+    outlet: Outlet
+    group: Group
+    position: int
+    client: str
+    """Whose turns it takes."""
+    waiting: asyncio.TimerHandle | asyncio.Task[None] | None = None
+    """Set while it catches up, or while it is ahead of this node."""
+
+    @property
+    def lacks_snapshot(self) -> bool:
+        return self.waiting is None and self in self.group.joining
+
+
+class Group:
+    """Subscribers of one channel who get the same bytes at the same time."""
+
+    def __init__(self, channel: MarketChannel | MessageChannel, encoding: Encoding, interval_s: float) -> None:
+        self.channel = channel
+        self.encoding = encoding
+        self.interval_s = interval_s
+        self.due_at = 0.0
+        self.head = -1
+        """All `members` have everything up to this sequence."""
+        self.members: dict[Subscription, None] = {}
+        self.joining: dict[Subscription, None] = {}
+        """Subscriptions that are `waiting` catch up. The others wait for a snapshot."""
+        self.writing: asyncio.Task[None] | None = None
+        """Writes the snapshot for them."""
+        self.latest_snapshot: tuple[int, list[bytes]] | None = None
+        """For others that join a market's channel at the same position."""
+        self._made_up_to = 0
+        self._of_symbol: MarketChannel | UpdateChannel | None = (
+            channel if isinstance(channel, MarketChannel | UpdateChannel) else None
+        )
+        self._of_entries: EntryChannel | None = channel if isinstance(channel, EntryChannel) else None
+        self._step_events = MERGED_STEP_EVENTS if interval_s and self._of_symbol is not None else STEP_EVENTS
+        self._latest: tuple[int, int, Block] | None = None
+
+    @property
+    def lacking_snapshot(self) -> list[Subscription]:
+        return [subscription for subscription in self.joining if subscription.lacks_snapshot]
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        """The pieces of the current snapshot, for `framed`. The feed may change after the first one."""
+        snapshot = self.channel.snapshot(feed)
+        if isinstance(snapshot, Snapshot):
+            whole = snapshot.message | {name: Items(*long_list) for name, long_list in snapshot.lists.items()}
+            snapshot = pieces_of(whole, CBOR if self.encoding is Encoding.CBOR else JSON)
+        yield from snapshot
+
+    def framed(self, pieces: list[bytes]) -> list[bytes]:
+        return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
+
+    def events_after(self, feed: Feed, position: int) -> int:
+        """How many events a subscriber at `position` has to hear of. May stop counting beyond those of a step."""
+        if self._of_symbol is not None:
+            return self.channel.head(feed) - position
+        return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
+
+    def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        """As `block_after`, for the events of one step. Also returns the position after them."""
+        is_far = self.events_after(feed, position) > self._step_events
+        if is_far and (step := self._first_updates(feed, position) or self._first_entries(feed, position)):
+            return step
+        block = self.block_after(feed, position)
+        return None if block is None else (block, self.channel.head(feed))
+
+    def _first_updates(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        channel = self._of_symbol
+        if channel is None or not (updates := feed.updates_after(channel.symbol, position)):
+            return None
+        del updates[bisect_left(updates, position + self._step_events, key=_last_sequence) + 1 :]
+        if isinstance(channel, MarketChannel):
+            return self._of_updates(channel, feed, updates, position), _last_sequence(updates[-1])
+        return self._encoded(channel.messages_of_updates(feed, position, updates)), _last_sequence(updates[-1])
+
+    def _first_entries(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+        if self._of_entries is None or not (entries := feed.entries_after(position)):
+            return None
+        sizes = accumulate(entry.size for entry in entries)
+        del entries[next(count for count, size in enumerate(sizes, 1) if size >= self._step_events) :]
+        return self._encoded(self._of_entries.messages_of_entries(feed, position, entries)), entries[-1].index
+
+    def make_updates(self, feed: Feed, head: int) -> None:
+        """Makes updates while their interval lasts. To make all at its end would hold up the loop."""
+        channel = self.channel
+        if isinstance(channel, MarketChannel) and feed.make_updates_after(
+            channel.symbol, max(self.head, self._made_up_to)
+        ):
+            self._made_up_to = head
+
+    def block_after(self, feed: Feed, position: int) -> Block | None:
+        """All updates after `position`, or None if the feed no longer has them and a snapshot is needed.
+
+        The latest block is kept: when a node dies, its subscribers resume at another one from the same position. Only
+        one is kept, so that a client that resumes from many positions cannot fill the memory.
+        """
+        head = self.channel.head(feed)
+        if self._latest is None or self._latest[:2] != (head, position):
+            block = self._updates_after(feed, position)
+            if block is None:
+                return None
+            self._latest = (head, position, block)
+        return self._latest[2]
+
+    def _updates_after(self, feed: Feed, position: int) -> Block | None:
+        channel = self.channel
+        if not isinstance(channel, MarketChannel):
+            messages = channel.messages_after(feed, position)
+            return None if messages is None else self._encoded(messages)
+        updates = feed.updates_after(channel.symbol, position)
+        return None if updates is None else self._of_updates(channel, feed, updates, position)
+
+    def _of_updates(self, channel: MarketChannel, feed: Feed, updates: list[FeedUpdate], position: int) -> Block:
+        instrument = channel.instrument(feed)
+        if self.interval_s:
+            return self._encoded(channel.merged_messages(updates, position, instrument))
+        blocks = []
+        if updates[0].update.first_sequence <= position:
+            blocks.append(self._encoded(channel.messages_after(updates[0], position, instrument)))
+            updates = updates[1:]
+        name = (channel.key[0], self.encoding)
+        for held in updates:
+            # One entry's update is encoded once, for as long as the feed remembers it.
+            if name not in held.encoded:
+                held.encoded[name] = self._encoded(channel.messages_of(held, instrument))
+            block = held.encoded[name]
+            assert isinstance(block, Block)
+            blocks.append(block)
+        if len(blocks) == 1:
+            return blocks[0]
+        return Block(b"".join(block.frames for block in blocks), sum(block.message_count for block in blocks))
+
+    def _encoded(self, messages: Iterable[object]) -> Block:
+        frames = [message if isinstance(message, bytes) else self.encoding.frame(message) for message in messages]
+        return Block(b"".join(frames), len(frames))
+
+    def stop_writing(self) -> None:
+        if self.writing is not None:
+            self.writing.cancel()
+            self.writing = None
+
+    def forget_blocks(self) -> None:
+        """Frees the blocks that all members have."""
+        self._latest = self.latest_snapshot = None
+
+
+def _last_sequence(held: FeedUpdate) -> int:
+    return held.touched.last_sequence
+
+
+class Delivery:
+    """All groups of a node, and the times of their messages. Use it only on the node's event loop."""
+
+    def __init__(self, feed: Callable[[], Feed], slices: Slices) -> None:
+        self._feed = feed
+        self._slices = slices
+        self._groups: dict[tuple[tuple[str, ...], Encoding, float], Group] = {}
+        self._free_at = 0.0
+        self._alarm = Alarm()
+        self._unserved: deque[Group] = deque()
+        """The groups that the current delivery has not reached yet."""
+        self._has_news = False
+        """Whether the feed has changed during the current delivery."""
+        self._is_behind = False
+        """Whether the current delivery has left some members behind, since they lack more than one step."""
+        self.figures = FeedFigures()
+
+    # Subscribing.
+
+    def subscribe(
+        self,
+        client: str,
+        outlet: Outlet,
+        channel: MarketChannel | MessageChannel,
+        encoding: Encoding,
+        from_sequence: int | None,
+        interval_s: float,
+        fail: Callable[[ProblemError], None],
+    ) -> Subscription:
+        """Sends a snapshot or the updates after `from_sequence`, and then all new updates.
+
+        `fail` is called later if this node does not reach `from_sequence` in time.
+
+        Raises:
+            ProblemError: there is no such symbol.
+        """
+        feed = self._feed()
+        if isinstance(channel, MarketChannel) and not from_sequence:
+            check_symbol(channel.symbol, feed)
+        key = (channel.key, encoding, interval_s)
+        group = self._groups.get(key)
+        if group is None:
+            group = self._groups[key] = Group(channel, encoding, interval_s)
+        subscription = Subscription(outlet, group, from_sequence or 0, client)
+        if from_sequence is not None and from_sequence > group.channel.head(feed):
+            group.members[subscription] = None
+            loop = asyncio.get_running_loop()
+            subscription.waiting = loop.call_later(AHEAD_WAIT_S, self._give_up, subscription, fail)
+        else:
+            self._begin(subscription, from_sequence)
+        self.figures.subscriptions += 1
+        return subscription
+
+    def _begin(self, subscription: Subscription, from_sequence: int | None) -> None:
+        """Sends the first messages of a subscription. If they are many, it continues later."""
+        group = subscription.group
+        group.joining[subscription] = None
+        if from_sequence is None:
+            self._join(subscription)
+            return
+        subscription.position = from_sequence
+        if self._slices.may_read_now(group.events_after(self._feed(), from_sequence)) and self._step(subscription):
+            return
+        subscription.waiting = asyncio.create_task(self._catch_up(subscription))
+
+    async def _catch_up(self, subscription: Subscription) -> None:
+        try:
+            while True:
+                size = subscription.group.events_after(self._feed(), subscription.position)
+                async with self._slices.reading(subscription.client, size):
+                    if self._step(subscription):
+                        return
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            _end(subscription, error)
+
+    def _step(self, subscription: Subscription) -> bool:
+        """Sends some of what the subscriber lacks. Returns False if more steps are needed."""
+        group, feed = subscription.group, self._feed()
+        head = group.channel.head(feed)
+        if subscription.position < head:
+            step = group.step_after(feed, subscription.position)
+            if step is None:
+                subscription.waiting = None
+                self._join(subscription)
+                return True
+            block, subscription.position = step
+            self.figures.messages_sent += block.message_count
+            self.figures.bytes_sent += len(block.frames)
+            subscription.outlet.write_long([block.frames])
+            if subscription.position < head:
+                return False
+        subscription.waiting = None
+        del group.joining[subscription]
+        if not group.members:
+            group.head = head
+        group.members[subscription] = None
+        subscription.position = head
+        subscription.outlet.flush()
+        return True
+
+    def _join(self, subscription: Subscription) -> None:
+        """Lets the subscriber wait for a snapshot: the one being written for its group, or a new one."""
+        group, feed = subscription.group, self._feed()
+        if subscription.waiting is not None:
+            subscription.waiting.cancel()
+            subscription.waiting = None
+        group.members.pop(subscription, None)
+        group.joining[subscription] = None
+        if group.writing is not None:
+            return
+        head, size = group.channel.head(feed), group.channel.size(feed)
+        if group.latest_snapshot is not None and group.latest_snapshot[0] == head:
+            self._send_snapshot(group, *group.latest_snapshot)
+        elif self._slices.may_read_now(size):
+            self._send_snapshot(group, head, group.framed([b"".join(group.snapshot(feed))]))
+        else:
+            group.writing = asyncio.create_task(self._write_snapshot(group, subscription.client, size))
+
+    async def _write_snapshot(self, group: Group, client: str, size: int) -> None:
+        head = 0
+
+        def begin() -> Iterator[bytes]:
+            nonlocal head
+            head = group.channel.head(self._feed())
+            return group.snapshot(self._feed())
+
+        try:
+            pieces = await self._slices.pieces(client, size, begin)
+            group.writing = None
+            self._send_snapshot(group, head, group.framed(pieces))
+        except Exception as error:  # noqa: BLE001 (it ends these connections and no other)
+            group.writing = None
+            for subscription in group.lacking_snapshot:
+                _end(subscription, error)
+
+    def _send_snapshot(self, group: Group, head: int, pieces: list[bytes]) -> None:
+        """Sends it to all who wait for it, and then the updates since."""
+        size_bytes = sum(map(len, pieces))
+        if isinstance(group.channel, MarketChannel):
+            group.latest_snapshot = head, pieces
+        waiting = group.lacking_snapshot
+        for subscription in waiting:
+            del group.joining[subscription]  # One that needs another snapshot must not take the others with it.
+        for subscription in waiting:
+            self.figures.messages_sent += 1
+            self.figures.bytes_sent += size_bytes
+            subscription.outlet.write_long(pieces)
+            self._begin(subscription, head)
+
+    def start_again(self) -> None:
+        """Sends every subscriber a snapshot. Call this if what they have got may be false."""
+        for group in self._groups.values():
+            group.head = -1
+            group.forget_blocks()
+            group.stop_writing()
+            for subscription in [*group.members, *group.joining]:
+                self._join(subscription)
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        group = subscription.group
+        group.members.pop(subscription, None)
+        group.joining.pop(subscription, None)
+        if subscription.waiting is not None:
+            subscription.waiting.cancel()
+        if not any(other.waiting is None for other in group.joining):
+            group.stop_writing()
+        if not group.members and not group.joining:
+            del self._groups[group.channel.key, group.encoding, group.interval_s]
+        self.figures.subscriptions -= 1
+
+    def _give_up(self, subscription: Subscription, fail: Callable[[ProblemError], None]) -> None:
+        subscription.waiting = None
+        feed, channel = self._feed(), subscription.group.channel
+        head = channel.head(feed)
+        if subscription.position <= head:
+            return
+        detail = (
+            f"this node has the channel up to sequence {head}, not yet up to {subscription.position}; subscribe "
+            "at the node where you saw that position, or subscribe again without from_sequence"
+        )
+        problem = ProblemError(409, "sequence_ahead", detail)
+        try:
+            if isinstance(channel, MarketChannel):
+                check_symbol(channel.symbol, feed)
+        except ProblemError as unknown:
+            problem = unknown
+        fail(problem)
+
+    # Delivering.
+
+    def has_subscribers(self) -> bool:
+        return bool(self._groups)
+
+    def changed(self) -> None:
+        """Called when the feed has new updates."""
+        if not self._groups:
+            return
+        if self._unserved:
+            self._has_news = True
+        elif asyncio.get_running_loop().time() >= self._free_at:
+            self._deliver()
+        else:
+            self._alarm.set(self._free_at, self._deliver)
+
+    def _deliver(self) -> None:
+        self._alarm.cancel()
+        self._has_news = self._is_behind = False
+        self._unserved.extend(self._groups.values())
+        self._deliver_slice(0.0, inf)
+
+    def _deliver_slice(self, used_s: float, next_due_at: float) -> None:
+        """The earlier slices of this delivery took `used_s`, and the first of their intervals ends at `next_due_at`."""
+        loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
+        began_at, until = loop.time(), time.perf_counter() + SLICE_S
+        touched: list[Outlet] = []
+        while unserved:
+            group = unserved.popleft()
+            head = group.channel.head(feed) if group.members else -1
+            if head > group.head:
+                if group.interval_s and group.due_at > began_at:
+                    group.make_updates(feed, head)
+                    next_due_at = min(next_due_at, group.due_at)
+                else:
+                    group.due_at = began_at + group.interval_s
+                    group.head = head
+                    self._deliver_to(group, feed, touched)
+            if time.perf_counter() >= until:
+                break
+        for outlet in touched:
+            outlet.flush()
+        ended_at = loop.time()
+        used_s += ended_at - began_at
+        if unserved:
+            loop.call_soon(self._deliver_slice, used_s, next_due_at)
+            return
+        self._free_at = ended_at if self._is_behind else ended_at + REST * used_s
+        if self._has_news or next_due_at != inf:
+            self._alarm.set(self._free_at if self._has_news else max(next_due_at, self._free_at), self._deliver)
+
+    def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
+        head, figures = group.head, self.figures
+        step: tuple[Block, int] | None = None
+        after: int | None = None
+        for subscription in list(group.members):
+            position = subscription.position
+            if position >= head:
+                continue
+            if position != after:
+                step, after = group.step_after(feed, position), position
+            if step is None:
+                self._join(subscription)
+                continue
+            block, subscription.position = step
+            if subscription.position < head:
+                group.head, group.due_at = min(group.head, subscription.position), 0.0
+                self._has_news = self._is_behind = True
+            if block.message_count:
+                figures.messages_sent += block.message_count
+                figures.bytes_sent += len(block.frames)
+                if subscription.outlet.queue(block.frames):
+                    touched.append(subscription.outlet)
+        group.forget_blocks()
+
+
+def _end(subscription: Subscription, error: Exception) -> None:
+    problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
+    subscription.outlet.socket.end(
+        TRY_AGAIN_LATER, f"the node could not begin a subscription ({problem.code}); try again"
+    )

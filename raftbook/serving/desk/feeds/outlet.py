@@ -1,0 +1,78 @@
+"""The frames that wait to be written to one connection, and their limit."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from raftbook.formats.json import Json
+from raftbook.serving.server.conversation import Sink
+from raftbook.serving.server.formats.frames import Encoding
+
+FELL_BEHIND: Final = 4008
+
+
+class Outlet:
+    def __init__(self, socket: Sink, max_backlog_bytes: int) -> None:
+        self.socket = socket
+        self.encoding = Encoding.JSON
+        """The encoding of the client's last frame. Messages that answer no frame use it."""
+        self.has_fallen_behind = False
+        self._max_backlog_bytes = max_backlog_bytes
+        self._allowed_bytes = max_backlog_bytes
+        self._queued: list[bytes] = []
+
+    def say(self, message: Json, encoding: Encoding | None = None) -> None:
+        """Writes one message, after all queued frames."""
+        self._queued.append((encoding or self.encoding).frame(message))
+        self.flush()
+
+    def say_soon(self, message: Json, encoding: Encoding) -> None:
+        """Writes the message at the end of this turn of the loop, together with others."""
+        self.write_soon(encoding.frame(message))
+
+    def write_soon(self, frames: bytes) -> None:
+        if self.queue(frames):
+            asyncio.get_running_loop().call_soon(self.flush)
+
+    def queue(self, frames: bytes) -> bool:
+        """Queues frames until `flush`. Returns True if nothing was queued before."""
+        self._queued.append(frames)
+        return len(self._queued) == 1
+
+    def write_long(self, pieces: Sequence[bytes]) -> None:
+        """Writes a snapshot or a long answer, after all queued frames. The limit then counts from its end."""
+        self.flush()
+        if self._has_room():
+            self._allowed_bytes = self.socket.buffered_bytes + sum([len(piece) for piece in pieces])
+            self._allowed_bytes += self._max_backlog_bytes
+            if len(pieces) == 1:
+                self.socket.write_frames(pieces[0])
+            else:
+                self.socket.write_pieces(pieces)
+
+    def flush(self) -> None:
+        """Writes all queued frames, or closes the connection if too many bytes are waiting already."""
+        queued = self._queued
+        if not queued:
+            return
+        self._queued = []
+        if self._has_room():
+            self.socket.write_frames(queued[0] if len(queued) == 1 else b"".join(queued))
+
+    def _has_room(self) -> bool:
+        buffered_bytes = self.socket.buffered_bytes
+        if buffered_bytes > self._allowed_bytes:
+            self._fall_behind()
+            return False
+        if buffered_bytes <= self._max_backlog_bytes:
+            self._allowed_bytes = self._max_backlog_bytes
+        return True
+
+    def _fall_behind(self) -> None:
+        if not self.has_fallen_behind:
+            self.has_fallen_behind = True
+            self.socket.end(
+                FELL_BEHIND, "reading too slowly: more than subscriber_backlog_bytes are waiting; reconnect and resume"
+            )

@@ -1,0 +1,107 @@
+"""The API keys of a cluster that requires them: checks what callers show as proof, and tells when keys change.
+
+Only the node that receives a request checks it. Commands in the log are not checked again. A key is looked up in the
+replicated state each time: it is valid as soon as this node has applied its creation, and refused as soon as it has
+applied its revocation. Every failure is a 401 problem.
+"""
+
+from __future__ import annotations
+
+import time
+import weakref
+from collections.abc import Callable
+from typing import Protocol
+
+from raftbook.engine.state.state import ApiKeys
+from raftbook.security.authentication import Authenticator, SignedClaim, unauthenticated
+from raftbook.serving.desk.caller import Caller, JoiningCaller
+from raftbook.serving.desk.service import Service
+from raftbook.vocabulary.records import KeyRecord
+
+
+class KeyHolder(Protocol):
+    """Something that goes on without further requests, such as a subscriber."""
+
+    def end_if_revoked(self) -> None:
+        """Stop if the key is no longer valid. Called when keys have changed."""
+
+
+class Keys:
+    """`origin` names the process and its start, which signatures cover. `find` returns a key, even a revoked one."""
+
+    def __init__(self, origin: str, find: Callable[[str], KeyRecord | None]) -> None:
+        self.find = find
+        self._authenticator = Authenticator(origin, find)
+        self.current = self._authenticator.current
+        self.of_token = self._authenticator.check_token
+        self.of_fix_password = self._authenticator.check_fix_password
+
+    def of_claim(self, claim: SignedClaim) -> Callable[[str, str, bytes], KeyRecord]:
+        """Makes the cheap checks, so that no body is read for an invalid claim.
+
+        The result takes the method, the target and the body. It checks their signature, and returns the key.
+        """
+        now = time.time_ns()
+        record = self._authenticator.check_claim(claim, now)
+
+        def verify(method: str, target: str, body: bytes) -> KeyRecord:
+            self._authenticator.check_signature(claim, record, method=method, target=target, body=body, now=now)
+            return self.current(record)  # The key may have been revoked while the body arrived.
+
+        return verify
+
+    def joining(self, _caller: Caller, _token: str, /) -> JoiningCaller:
+        """The caller with the rights of this join token."""
+        raise unauthenticated("this token is only for `raftbook node join`, at a node")
+
+    def watch(self, holder: KeyHolder, /) -> None:
+        """Tells `holder` when keys change, if they can. Does not keep it in memory."""
+
+
+class ClusterKeys(Keys):
+    """The keys in the log."""
+
+    def __init__(self, service: Service) -> None:
+        super().__init__(service.origin, self._find)
+        self._service = service
+        self._holders: weakref.WeakSet[KeyHolder] = weakref.WeakSet()
+        self._known: tuple[ApiKeys, int] | None = None
+        service.listen_to_feed(self._tell_holders, self._have_changed)
+
+    @property
+    def _keys(self) -> ApiKeys:
+        """Looked up each time, because a snapshot may replace the object."""
+        return self._service.state.exchange.api_keys
+
+    def _find(self, key_id: str) -> KeyRecord | None:
+        return self._keys.records.get(key_id)
+
+    def joining(self, caller: Caller, token: str, /) -> JoiningCaller:
+        cluster = self._service.config.cluster.name
+        invitation = self._authenticator.check_join_token(token, cluster, time.time_ns()).invitation
+
+        def check_unspent() -> None:
+            if self._service.state.exchange.is_spent(invitation):
+                raise unauthenticated(
+                    "this token has added a node that was removed, and it works only once; create another one with "
+                    "`raftbook cluster token`",
+                    "key_revoked",
+                )
+
+        check_unspent()
+        return JoiningCaller(caller, invitation, check_unspent)
+
+    def watch(self, holder: KeyHolder, /) -> None:
+        self._holders.add(holder)
+
+    def _have_changed(self) -> bool:
+        keys = self._keys
+        return (keys, keys.changes) != self._known
+
+    def _tell_holders(self) -> None:
+        """Called at the end of a turn of the event loop in which entries were applied."""
+        if not self._have_changed():
+            return
+        self._known = (self._keys, self._keys.changes)
+        for holder in list(self._holders):
+            holder.end_if_revoked()

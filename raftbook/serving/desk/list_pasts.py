@@ -1,0 +1,111 @@
+"""The lists of an account with their orders, also those that the exchange has forgotten.
+
+The orders of a list have consecutive ids, and the first of them is the id of the list. So no search is needed for them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftbook.engine.exchange import Exchange
+from raftbook.records.history.items import ended_order_of, place_of
+from raftbook.records.history.questions import Find, FindEnds, Page
+from raftbook.records.history.selection import order_id_in
+from raftbook.serving.desk.order_pasts import TIMEOUT_S, KnownOrder, if_answered, known_orders
+from raftbook.serving.desk.reads import Reads
+from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.types import LIVE_STATUSES, MOST_LIST_ORDERS, ListType
+
+_AT_ONCE: Final = 1_000
+"""A search asks the history for so many ended orders at a time."""
+
+
+async def order_states(reads: Reads, account: str, order_ids: Iterable[int]) -> dict[int, OrderState]:
+    """By id, those that the exchange remembers, and the account's that the history has. Raises NotReadyError."""
+    exchange = reads.state.exchange
+    states = {order_id: exchange.order(order_id) for order_id in order_ids}
+    if forgotten := tuple(order_id for order_id, state in states.items() if state is None):
+        page = await reads.history.ask(FindEnds(account, forgotten), Page, timeout_s=TIMEOUT_S)
+        ended = (decode_order(ended_order_of(answer.item).order) for answer in page.answers)
+        states |= {order.order_id: order for order in ended}
+    return {order_id: state for order_id, state in states.items() if state is not None}
+
+
+async def known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> list[list[KnownOrder]]:
+    """The orders of each of these lists, as they are now. Raises NotReadyError.
+
+    An id is left out if it is not that of a list of the account, or if this node no longer knows all its orders.
+    """
+    ranges = [_ids_from(reads.state.exchange, list_id) for list_id in list_ids]
+    states = await order_states(reads, account, (order_id for order_ids in ranges for order_id in order_ids))
+    lists = []
+    for order_ids in ranges:
+        orders = _of_list(map(states.get, order_ids), account, order_ids.start)
+        if orders and len(orders) == (MOST_LIST_ORDERS if orders[0].list_type is ListType.OTOCO else 2):
+            lists.append(orders)
+    known = {one.order.order_id: one for one in await known_orders(reads, [one for orders in lists for one in orders])}
+    return [[known[one.order_id] for one in orders] for orders in lists]
+
+
+async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> dict[int, list[KnownOrder]]:
+    """As `known_lists`, by id. If the history cannot help, a list has its remembered orders, without their past."""
+    wanted = [*list_ids]
+    whole = await if_answered(reads, lambda: known_lists(reads, account, wanted)) or ()
+    found = {orders[0].order.order_id: orders for orders in whole}
+    exchange = reads.state.exchange
+    lists = {one: found.get(one) or [*map(KnownOrder, remembered_orders(exchange, account, one))] for one in wanted}
+    return {list_id: orders for list_id, orders in lists.items() if orders}
+
+
+def remembered_orders(exchange: Exchange, account: str, list_id: int) -> list[OrderState]:
+    """The orders of a list of the account that the exchange has not forgotten."""
+    return _of_list(map(exchange.order, _ids_from(exchange, list_id)), account, list_id)
+
+
+def _ids_from(exchange: Exchange, list_id: int) -> range:
+    return range(list_id, min(list_id + MOST_LIST_ORDERS, exchange.registry.last_order_id + 1))
+
+
+def _of_list(orders: Iterable[OrderState | None], account: str, list_id: int) -> list[OrderState]:
+    return [one for one in orders if one is not None and (one.account, one.list_id) == (account, list_id)]
+
+
+async def lists_ended(
+    reads: Reads, account: str, times: range, count: int, *, newest_first: bool
+) -> list[list[KnownOrder]]:
+    """The first or the last lists whose last order ended at one of these times: `count` or more, or all that there are.
+
+    O(orders of the account that ended at these times, after its first list). Raises NotReadyError.
+    """
+    ask, found = reads.history.ask, dict[int, list[KnownOrder]]()
+    first = (await ask(Find("lists", 1, (account,), to_time=times.stop), Page, timeout_s=TIMEOUT_S)).answers
+    if not first:
+        return []
+    start = max(times.start, place_of(first[0].item).timestamp)
+    question = Find("orders", _AT_ONCE, (account,), from_time=start, to_time=times.stop, newest_first=newest_first)
+    while len(found) < count:
+        page = await ask(question, Page, timeout_s=TIMEOUT_S)
+        ends = {
+            (decode_order(end.order).list_id, end.timestamp)
+            for end in (ended_order_of(one.item) for one in page.answers)
+        }
+        for orders in await known_lists(reads, account, {list_id for list_id, _ in ends if list_id is not None}):
+            list_id, ended_at = orders[0].order.order_id, max(one.changed_at for one in orders)
+            if (list_id, ended_at) in ends and not any(one.order.status in LIVE_STATUSES for one in orders):
+                found[list_id] = orders
+        if page.cursor is None:
+            break
+        question = replace(question, cursor=page.cursor)
+    return [*found.values()]
+
+
+async def find_lists(reads: Reads, question: Find) -> list[list[KnownOrder]]:
+    """As `known_lists`, for the `lists` of one account that the history finds, live or ended."""
+    assert question.what == "lists", "only lists have orders"
+    (account,) = question.accounts or ()
+    page = await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)
+    return await known_lists(reads, account, [order_id_in(answer.item) for answer in page.answers])

@@ -1,0 +1,310 @@
+"""The desk of a node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from pathlib import Path
+from typing import Final, cast
+
+from raftbook.errors import (
+    BusyError,
+    InvalidCommandError,
+    NotEnabledError,
+    NotHeldError,
+    NotReadyError,
+    OutcomeUnknownError,
+    ProblemError,
+    RaftbookError,
+)
+from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
+from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
+from raftbook.records.feed import Channel, MarketChannel, TapeChannel
+from raftbook.security.hmac_secrets import read_master
+from raftbook.serving.desk.caller import Caller, Rules
+from raftbook.serving.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
+from raftbook.serving.desk.disclosure import ReportWriter
+from raftbook.serving.desk.entry import OrderEntry, RequestEntry, check_not_draining
+from raftbook.serving.desk.feeds.delivery import Delivery, MessageChannel, Subscription
+from raftbook.serving.desk.feeds.staleness import StaleNotices
+from raftbook.serving.desk.keys import ClusterKeys
+from raftbook.serving.desk.mass_cancels import cancel_before, is_large
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.desk.report_warnings import ReportWarnings
+from raftbook.serving.desk.request import Request, random_client_order_id
+from raftbook.serving.desk.service import Service
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep, SetSchedule
+from raftbook.vocabulary.events import OrderEvent, SessionRejection
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
+
+_PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
+"""Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
+_LOOK_AGAIN_S: Final = 0.02
+"""How often a session asks whether most orders of its mass cancel are canceled."""
+_CONTROL_S: Final = 2
+"""How long an administrator's command for a session is valid. It is short, since the session may change meanwhile."""
+
+
+class NodeDesk(Desk):
+    def __init__(self, service: Service) -> None:
+        config = service.config
+        keys = ClusterKeys(service) if config.security.require_keys else None
+        current = None if keys is None else keys.current
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
+        super().__init__(config.limits, rules, keys)
+        self._service = service
+        self._entry = RequestEntry(service, Caller(rules, ""))
+        self.clock = service.clock
+        self.origin = service.origin
+        self.listen_to_entries = service.listen_to_feed
+        self.reads: Reads = service
+        master_file = config.security.hmac_master_file
+        self.hmac_master = None if master_file is None else read_master(Path(master_file))
+        self.delivery = Delivery(lambda: service.feed, self.slices)
+        self.stale_notices = StaleNotices(lambda: service.stale_since)
+        service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
+
+    def visit(self, caller: Caller, client: Client) -> NodeVisit:
+        return NodeVisit(self, self._service, caller, client)
+
+    def check_not_draining(self) -> None:
+        check_not_draining(self._service)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the node has a leader, and has caught up with it."""
+        return self._service.ready
+
+    @property
+    def trouble(self) -> str | None:
+        """Why clients should go to another node. An election is no such reason."""
+        service = self._service
+        if service.draining:
+            return "the node stops"
+        if service.storage_full:
+            return "the disk of the node is full"
+        return None if service.stale_since is None else "the node is cut off from the majority"
+
+    async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
+        """Waits until the state has this log index, or all that was ordered before the call."""
+        if at_least is not None and self._service.state.index < at_least:
+            await self._service.wait_applied(at_least, timeout_s=wait_s)
+        if is_linearizable:
+            await self._service.barrier(timeout_s=wait_s)
+
+    # What reading a command needs of the state.
+
+    def admission(self, caller: Caller) -> Admit:
+        """Checks the conditions that `caller` sends with a command. See `admitted`."""
+
+        def admit(command: Command, conditions: Conditions) -> Command:
+            account = getattr(command, "account", None)
+            if account is not None and not caller.is_for(account):
+                return command  # It will be refused. Checking its symbol would reveal orders of others.
+            return admitted(command, conditions, self._service.state.exchange, self._service.log_time_now)
+
+        return admit
+
+    def decimals(self, caller: Caller) -> Decimals:
+        """Nothing is looked up unless a command cannot be read."""
+        return ExchangeDecimals(self._service.state.exchange, caller.is_for)
+
+    def completed(self, caller: Caller, command: Command) -> Command:
+        """A schedule gets the offsets of its time zone. Raises InvalidCommandError, or a 403 problem."""
+        if type(command) is not SetSchedule:
+            return command
+        caller.check_command(command)  # Looking for a zone takes milliseconds.
+        return with_offsets(command, self._service.log_time_now)
+
+    # The commands of one request.
+
+    def sort_out(
+        self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
+    ) -> tuple[list[Command], dict[int, RaftbookError]]:
+        """The commands of a batch that may be submitted, and the errors of the other elements by their places.
+
+        Each element counts as a request.
+        """
+        caller.count_more(len(elements) - 1)
+        allowed: list[Command] = []
+        errors: dict[int, RaftbookError] = {}
+        is_newest = self._service.state.exchange.feature_level == NEWEST_LEVEL
+        for place, element in enumerate(elements):
+            if isinstance(element, RaftbookError):
+                errors[place] = element
+                continue
+            try:
+                caller.check_command(element)
+                if not is_newest:
+                    self._service.check_level(element)
+                allowed.append(self.completed(caller, element))
+            except RaftbookError as error:
+                errors[place] = error.with_traceback(None)  # It refers to this frame, which would be a cycle.
+        return allowed, errors
+
+    def submit(
+        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
+    ) -> Coroutine[None, None, Sequence[Report]]:
+        """See `RequestEntry.submit`."""
+        return self._entry.submit(caller, commands, wait_s, when_joined)
+
+    def writer(self, caller: Caller) -> ReportWriter:
+        return ReportWriter(self._service.state.exchange.instruments, caller)
+
+    async def control_session(
+        self, caller: Caller, session_id: int, action: SessionAction, *, refuses_loss: bool
+    ) -> None:
+        """Returns when it is done. Raises OutcomeUnknownError, or another error if nothing was done."""
+        caller.check_current()
+        caller.check_role(Role.ADMIN)
+        service = self._service
+        command = SessionControl(session_id, action, refuses_loss, service.log_time_now + _CONTROL_S * 10**9)
+        sequence = service.enter_for_session("", [(command, None)])
+        execution = None
+        with contextlib.suppress(NotHeldError):
+            execution = (await service.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[0].execution
+        if execution is None:
+            raise OutcomeUnknownError(
+                "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"
+            )
+        if isinstance(event := execution.events[-1], SessionRejection):
+            why = (
+                "the command came too late" if event.reason is Reason.SUBMISSION_EXPIRED else "the session has changed"
+            )
+            raise ProblemError(409, event.reason.value, f"{why}, and nothing was done; try again")
+
+
+class NodeVisit(Visit):
+    def __init__(self, desk: NodeDesk, service: Service, caller: Caller, client: Client) -> None:
+        super().__init__(desk, caller, client)
+        self._desk = desk
+        self._service = service
+        self._entry = OrderEntry(service, caller, client.answer)
+        self._subscriptions: dict[Place, Subscription] = {}
+        self._canceling: asyncio.Task[tuple[OrderEvent, ...]] | None = None
+        """Cancels most orders of the mass cancel that a session waits to enter."""
+
+    # Commands.
+
+    @property
+    def outstanding(self) -> int:
+        return self._entry.outstanding
+
+    def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
+        admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
+        command = command_from_fields(
+            op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
+        )
+        return self._desk.completed(self.caller, command)
+
+    def writer(self) -> ReportWriter:
+        return self._desk.writer(self.caller)
+
+    def warnings(self, executed: Sequence[Request], /) -> Mapping[Request, str]:
+        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in executed])
+        found = warnings.of([cast("Report", request.report) for request in executed])
+        return {executed[place]: warning for place, warning in found.items()}
+
+    def _enter(self, requests: Sequence[Request]) -> None:
+        self._entry.enter(requests)
+
+    async def _finish(self) -> None:
+        self._desk.stale_notices.closed(self.client.outlet)
+        self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
+        await self._entry.close()
+        if self._canceling is not None:
+            await self._canceling
+
+    async def _cancel_all(self, command: CancelAll) -> None:
+        for pause_s in _PAUSES_S:
+            await asyncio.sleep(pause_s)
+            await cancel_before(self._service, command, 0.0)
+            with contextlib.suppress(BusyError):
+                await self._service.submit([command], wait_s=0.0)
+                return
+        raise BusyError("the intake stays full")
+
+    # The commands of a FIX session. It waits where other clients are refused, and finds its answers in the state.
+
+    def has_room(self, outstanding: int) -> bool:
+        return outstanding < self._limits.max_outstanding_per_connection
+
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
+        """Enters the steps up to a mass cancel, which enters alone. Returns their sequences.
+
+        Their requests have been counted, each as one.
+
+        Raises:
+            BusyError, StorageFullError: call again later, with the same first step.
+            ProblemError: the caller may not send a request.
+        """
+        mass_cancels = [at for at, (_, request) in enumerate(steps) if type(request) is CancelAll]
+        steps = steps[: max(1, mass_cancels[0])] if mass_cancels else steps
+        requests = [request for _, request in steps if request is not None]
+        checked = [] if self.caller.is_unrestricted else requests
+        if checked:
+            self.caller.check_current()
+        for command in checked:
+            self.caller.check_command(command)
+        step, request = steps[0]
+        if isinstance(request, CancelAll) and isinstance(step, SessionRequest):
+            steps = [(step._replace(canceled_before=self._canceled_before(request) or None), request)]
+        first_sequence = self._service.enter_for_session(account, steps)
+        if requests:
+            self._canceling = None
+        for command in checked:
+            self.caller.count_orders(command)
+        return range(first_sequence, first_sequence + len(steps))
+
+    def _canceled_before(self, command: CancelAll) -> int:
+        if self._canceling is None:
+            if not is_large(self._service, command):
+                return 0
+            self._canceling = asyncio.create_task(cancel_before(self._service, command, 0.0))
+        if not self._canceling.done():
+            raise BusyError("most orders are canceled one by one first", _LOOK_AGAIN_S)
+        return len(self._canceling.result())
+
+    # Feeds.
+
+    @property
+    def subscriptions(self) -> Mapping[Place, Subscription]:
+        return self._subscriptions
+
+    def place_of(self, channel: Channel) -> Place:
+        return channel.key[:2]
+
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
+        def fail(problem: Exception) -> None:
+            self.unsubscribe(place)
+            options.fail(problem)
+
+        if isinstance(channel, TapeChannel):
+            service = self._service
+            level = service.state.exchange.feature_level
+            if level < TAPE_LEVEL and not service.ready:
+                raise NotReadyError("this node has not caught up yet; try again, or use another node")
+            if level < TAPE_LEVEL:
+                raise NotEnabledError(
+                    f"the cluster has feature level {level}, but the tape needs {TAPE_LEVEL}; when all nodes run this "
+                    "release, its operator raises the level with `raftbook cluster upgrade`"
+                )
+            channel = TapeChannel(lambda: service.state.blocks)
+        self.follow(place, channel, options._replace(fail=fail))
+
+    def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
+        """Subscribes without the checks of `subscribe`: to a public channel, or to one of a caller that was checked."""
+        self.unsubscribe(place)
+        outlet, tell_stale = self.client.outlet, self.client.tell_stale
+        self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
+        self._subscriptions[place] = self._desk.delivery.subscribe(self.caller.name, outlet, channel, *options)
+
+    def unsubscribe(self, place: Place) -> int | None:
+        subscription = self._subscriptions.pop(place, None)
+        if subscription is None:
+            return None
+        self._desk.delivery.unsubscribe(subscription)
+        return subscription.position

@@ -1,0 +1,198 @@
+"""What happened to the orders of an account. The exchange has their states, and only the history has their times."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.order import Order, Terms
+from raftbook.errors import NotReadyError
+from raftbook.records.history.items import (
+    PREVENTED,
+    PreventedMatch,
+    decode_match,
+    decode_order_event,
+    ended_order_of,
+    place_of,
+)
+from raftbook.records.history.questions import (
+    Acceptances,
+    Answer,
+    Find,
+    FindAcceptances,
+    FindChanges,
+    FindEnds,
+    FindLastTrades,
+    Page,
+    Question,
+)
+from raftbook.serving.desk.reads import Reads
+from raftbook.vocabulary.event_bytes import decode_order, kind_of
+from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, ListType, OrderStatus, Reason, row_of
+
+_T = TypeVar("_T")
+
+TIMEOUT_S: Final = 5.0
+"""For the answer of the history."""
+PATIENCE_S: Final = 2.0
+"""The same, if the caller can do without the answer."""
+
+Change = OrderEvent | PreventedMatch
+
+
+class KnownOrder(NamedTuple):
+    """An order, with what only the history knows. A time that is not known is 0.
+
+    `reason` is why it was canceled. Self-trade prevention has taken `prevented` from it, the last time in the match
+    `match_id`. Only an exit has `activated_at`.
+    """
+
+    order: OrderState
+    accepted_at: int = 0
+    changed_at: int = 0
+    reason: str | None = None
+    triggered_at: int = 0
+    prevented: int = 0
+    match_id: int | None = None
+    activated_at: int = 0
+
+    @property
+    def decrement(self) -> int:
+        """By how much self-trade prevention has lowered its quantity. The match that ends an order lowers nothing."""
+        if self.prevented and self.reason == Reason.SELF_TRADE:
+            return max(0, self.prevented - (self.order.quantity - self.order.filled_quantity))
+        return self.prevented
+
+    def after(self, change: Change) -> KnownOrder:
+        """With what a change says of its past. The state of the order stays."""
+        changed_at = max(self.changed_at, change.timestamp)
+        if isinstance(change, OrderEvent):
+            triggered_at = change.timestamp if change.kind is EventKind.ORDER_TRIGGERED else self.triggered_at
+            activated_at = change.timestamp if change.kind is EventKind.ORDER_ACTIVATED else self.activated_at
+            return self._replace(changed_at=changed_at, triggered_at=triggered_at, activated_at=activated_at)
+        if lost := change.quantity_of(self.order.order_id):
+            return self._replace(changed_at=changed_at, prevented=self.prevented + lost, match_id=change.ended_order_id)
+        return self
+
+
+def is_exit(order: OrderState) -> bool:
+    return order.list_id is not None and order.list_id != order.order_id and order.list_type is not ListType.OCO
+
+
+def entered_terms(exchange: Exchange, order_id: int) -> Terms | None:
+    """The first terms of an order. None if they have never changed, or if the exchange has forgotten the order."""
+    order = exchange.registry.orders.get(order_id)
+    return order.entered if isinstance(order, Order) else exchange.registry.closed.entered_terms.get(order_id)
+
+
+async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s: float = PATIENCE_S) -> _T | None:
+    """What `ask` finds in the history. None if the history is in trouble, or too slow."""
+    if reads.history.fault is None:
+        with contextlib.suppress(NotReadyError, TimeoutError):
+            async with asyncio.timeout(patience_s):
+                return await ask()
+    return None
+
+
+async def best_known(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOrder]:
+    """As `known_orders`. If the history does not answer, the orders come without their past."""
+    return await if_answered(reads, lambda: known_orders(reads, orders)) or [*map(KnownOrder, orders)]
+
+
+async def best_known_parts(
+    reads: Reads, parts: AsyncIterator[Sequence[bytes]], index: int | None = None
+) -> AsyncIterator[list[KnownOrder]]:
+    """As `best_known`, for very many encoded orders. A history that does not answer is not asked again."""
+    is_answering = True
+    async for part in parts:
+        orders = [*map(decode_order, part)]
+        known = await if_answered(reads, partial(known_orders, reads, orders, index)) if is_answering else None
+        is_answering = known is not None
+        yield known or [*map(KnownOrder, orders)]
+
+
+async def known_orders(reads: Reads, orders: Sequence[OrderState], index: int | None = None) -> list[KnownOrder]:
+    """Orders of one account, as the exchange has them now or had them at `index`, with their past.
+
+    Raises NotReadyError.
+    """
+    index = reads.state.index if index is None else index
+    known = {one.order_id: KnownOrder(one) for one in orders}
+    if live := [one for one in orders if one.status in LIVE_STATUSES]:
+        question = FindAcceptances(tuple(one.order_id for one in live))
+        accepted = await reads.history.ask(question, Acceptances, timeout_s=TIMEOUT_S)
+        known |= {one.order_id: KnownOrder(one, time, time) for one, time in zip(live, accepted.times, strict=True)}
+    if traded_ids := tuple(one.order_id for one in live if one.filled_quantity):
+        for answer in await _answers(reads, FindLastTrades(traded_ids)):
+            known[answer.note] = known[answer.note]._replace(changed_at=place_of(answer.item).timestamp)
+    if ended_ids := tuple(one.order_id for one in orders if one.status not in LIVE_STATUSES):
+        ends = map(_ended, await _answers(reads, FindEnds(orders[0].account, ended_ids)))
+        known |= {one.order.order_id: one for one in ends}
+    return await _with_changes(reads, [*known.values()], index)
+
+
+async def ended_orders(reads: Reads, question: Find | FindEnds) -> list[KnownOrder]:
+    """The orders that the history finds, also those that the exchange has forgotten. Raises NotReadyError."""
+    found = [*map(_ended, await _answers(reads, question))]
+    return await _with_changes(reads, found, reads.state.index)
+
+
+async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[Change]]:
+    """By order id, oldest first. Raises NotReadyError."""
+    changes: dict[int, list[Change]] = {order_id: [] for order_id in order_ids}
+    for answer in await _answers(reads, FindChanges(tuple(changes))) if changes else ():
+        decode = decode_match if kind_of(answer.item) == PREVENTED else decode_order_event
+        changes[answer.note].append(decode(answer.item))
+    return changes
+
+
+async def last_change(reads: Reads, account: str) -> int:
+    """When the last order, trade, transfer or payout of the account happened. Raises NotReadyError."""
+    exchange = reads.state.exchange
+    now, live = exchange.time, exchange.registry.open_orders(account)
+    # The others were accepted before the last one, and their trades are among those of the account.
+    orders = [order.state() for order in live if order.entered is not None or order is live[-1]]
+    times = [min(now, known.changed_at) for known in await known_orders(reads, orders)]
+    for what in ("fills", "orders", "transfers", "settlements"):
+        question = Find(what, 1, (account,), to_time=now + 1, newest_first=True)
+        times += [place_of(answer.item).timestamp for answer in await _answers(reads, question)]
+    return max(times, default=0)
+
+
+async def _answers(reads: Reads, question: Question) -> list[Answer]:
+    return (await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+
+
+def _ended(answer: Answer) -> KnownOrder:
+    end = ended_order_of(answer.item)
+    return KnownOrder(decode_order(end.order), answer.note, end.timestamp, end.reason)
+
+
+async def _with_changes(reads: Reads, orders: Sequence[KnownOrder], index: int) -> list[KnownOrder]:
+    """`index` is the log index at which the orders had these states."""
+    exchange = reads.state.exchange
+    changes = await changes_of(reads, [one.order.order_id for one in orders if _may_have_changed(exchange, one)])
+    found = []
+    for one in orders:
+        known = one
+        for change in changes.get(one.order.order_id, ()):
+            if change.log_index <= index:
+                known = known.after(change)
+        found.append(known)
+    return found
+
+
+def _may_have_changed(exchange: Exchange, known: KnownOrder) -> bool:
+    order = known.order
+    return (
+        known.reason == Reason.SELF_TRADE
+        or (row_of(order.order_type).is_stop and order.status is not OrderStatus.UNTRIGGERED)
+        or (is_exit(order) and order.status is not OrderStatus.INACTIVE)
+        or order.order_id not in exchange.registry.orders
+        or entered_terms(exchange, order.order_id) is not None
+    )

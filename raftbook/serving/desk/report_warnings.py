@@ -1,0 +1,208 @@
+"""Warnings about commands that were valid, but perhaps not meant: a mistyped account, or too many decimals.
+
+Accounts need no registration, and blocking or funding one before it trades may be meant. So such a command is executed,
+and its report gets a `warning`. Warnings come from the state of this node, and are no part of the log.
+order_warnings.py has those about orders and lists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import chain, islice
+from string import ascii_letters, digits
+from typing import Final
+
+from raftbook.basics.near_names import MOST_COMPARED, nearest
+from raftbook.engine.exchange import Exchange
+from raftbook.formats.binary.orders import EncodedOrder, Submission
+from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.order_warnings import warning_of_orders
+from raftbook.serving.desk.reads import Reads
+from raftbook.time_zones import has_other_offsets, warning_of_days
+from raftbook.vocabulary.commands import (
+    AddAsset,
+    AddInstrument,
+    CancelAfter,
+    CancelAll,
+    CancelOrder,
+    Command,
+    Deposit,
+    SetAccountStatus,
+    SetCredit,
+    SetFees,
+    SetSchedule,
+    Transfer,
+)
+from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
+
+MOST_SUGGESTIONS: Final = 3
+"""So many warnings of one request name similar accounts. Each search takes some milliseconds."""
+
+_CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
+_FUNDING: Final = (Deposit, SetCredit, Transfer)
+_ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, CancelAfter, CancelAll, SetFees)
+_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
+_OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
+REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
+"""A refusal for another reason never has a warning. They are bytes, so that a door need not decode the refusal."""
+
+
+class KnownAccounts:
+    """The accounts of which the state has an order, money, an accepted transfer or a key. Use it without awaiting."""
+
+    def __init__(self, exchange: Exchange, caller: Caller) -> None:
+        self._exchange = exchange
+        self._caller = caller
+        self._suggestions_left = MOST_SUGGESTIONS
+
+    def __contains__(self, name: str) -> bool:
+        registry = self._exchange.registry
+        account = registry.accounts.get(name)
+        if account is not None and (
+            account.open_orders or any(balance.amount or balance.credit_limit for balance in account.balances.values())
+        ):
+            return True
+        latest = islice(reversed(self._exchange.funds.transfers.get(name, {}).values()), MOST_COMPARED)
+        return (
+            bool(registry.closed.by_account.get(name))
+            or any(transfer.reason is None for transfer in latest)
+            or name in self._of_keys
+        )
+
+    @cached_property
+    def _of_keys(self) -> dict[str, None]:
+        keys = self._exchange.api_keys.records.values()
+        return dict.fromkeys(account for key in keys for account in key.accounts if account != ALL_ACCOUNTS)
+
+    def is_unseen(self, name: str) -> bool:
+        """False for a caller whose key has only some accounts. It may not learn whether others exist."""
+        return self._caller.sees_all and name not in self
+
+    def warning(self, name: str) -> str | None:
+        if not self.is_unseen(name):
+            return None
+        self._suggestions_left -= 1
+        near = self._nearest(name) if self._suggestions_left >= 0 else []
+        hint = f"did you mean {' or '.join(near)}?" if near else "check the name, unless the account is new"
+        return f"the exchange has not seen the account {name}; {hint}"
+
+    def _nearest(self, name: str) -> list[str]:
+        """Compares the first accounts, and those that are one typing mistake away. So it is O(1) in their number."""
+        registry = self._exchange.registry
+        pools: tuple[Collection[str], ...] = (registry.accounts, registry.closed.by_account, self._of_keys)
+        slips = dict.fromkeys(_slips(name)) if sum(map(len, pools)) > MOST_COMPARED else {}
+        candidates = chain((slip for pool in pools for slip in slips if slip in pool), *pools)
+        return nearest(name, [other for other in dict.fromkeys(islice(candidates, MOST_COMPARED)) if other in self])
+
+
+def _slips(name: str) -> Iterator[str]:
+    """The name in another case, and with one character swapped, left out, added or changed."""
+    yield from (name.lower(), name.upper(), name.capitalize())
+    splits = [(name[:place], name[place:]) for place in range(len(name) + 1)]
+    for head, tail in splits:
+        yield from (head + tail[1:2] + tail[:1] + tail[2:], head + tail[1:])
+    for head, tail in splits:
+        for character in _CHARACTERS:
+            yield from (head + character + tail, head + character + tail[1:])
+
+
+class _Spellings:
+    """Finds names that differ only in upper and lower case. Making it is O(names), so a request makes it once."""
+
+    def __init__(self, kind: str, names: Iterable[str]) -> None:
+        self._kind = kind
+        self._names: dict[str, list[str]] = {}
+        for name in names:
+            self._names.setdefault(name.lower(), []).append(name)
+
+    def warning(self, name: str) -> str | None:
+        other = next((other for other in self._names.get(name.lower(), ()) if other != name), None)
+        if other is None:
+            return None
+        return f"the {self._kind} {other} exists too; case matters in names, so {name} is a separate {self._kind}"
+
+
+class ReportWarnings:
+    """The warnings for the commands of one request."""
+
+    def __init__(self, reads: Reads, caller: Caller, commands: Sequence[Command]) -> None:
+        self._reads = reads
+        self._caller = caller
+        self._commands = commands
+        self._of_receivers: dict[str, str | None] = {}
+
+    def look_at_receivers(self) -> None:
+        """Call this before the commands are entered. Afterwards, an account that got money is known."""
+        accounts = KnownAccounts(self._reads.state.exchange, self._caller)
+        receivers = dict.fromkeys(_receiver(command) for command in self._commands if isinstance(command, _FUNDING))
+        self._of_receivers = {name: accounts.warning(name) for name in receivers}
+
+    def of(self, reports: Sequence[Report]) -> dict[int, str]:
+        """The warnings by the places of their reports. A pending report has none."""
+        exchange = self._reads.state.exchange
+        accounts = KnownAccounts(exchange, self._caller)
+        found = {}
+        for place, (command, report) in enumerate(zip(self._commands, reports, strict=True)):
+            execution, warning = report.execution, None
+            if execution is None:
+                continue
+            if execution.accepted:
+                warning = self._of_accepted(command, accounts) if type(command) in _WITH_WARNINGS else None
+            elif (name := getattr(command, "account", None)) is not None and accounts.is_unseen(name):
+                refusal = execution.events[-1]
+                if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
+                    warning = accounts.warning(name)
+            if (execution.is_about_list or not execution.accepted) and not _is_cancel(command):
+                warning = warning or warning_of_orders(exchange, execution)
+            if warning is not None:
+                found[place] = warning
+        return found
+
+    def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
+        if isinstance(command, _FUNDING):
+            return self._of_receivers[_receiver(command)]
+        warnings = []
+        if isinstance(command, AddAsset):
+            warnings.append(self._assets.warning(command.asset))
+            warnings.append(warning_of_asset(command.asset, command.decimals))
+        if isinstance(command, AddInstrument):
+            warnings.append(self._instruments.warning(command.symbol))
+        if isinstance(command, SetSchedule):
+            warnings.append(warning_of_days(command))
+            if has_other_offsets(command, self._reads.log_time_now):
+                warnings.append(f"the offsets are not those of {command.time_zone}; enter the schedule without them")
+        if isinstance(command, _ABOUT_AN_ACCOUNT) and command.account is not None:
+            warnings.append(accounts.warning(command.account))
+        if isinstance(command, AddInstrument | SetFees):
+            warnings.append(self._of_fees(command.symbol, getattr(command, "account", None)))
+        return "\n".join(filter(None, warnings)) or None
+
+    @cached_property
+    def _assets(self) -> _Spellings:
+        return _Spellings("asset", self._reads.state.exchange.assets)
+
+    @cached_property
+    def _instruments(self) -> _Spellings:
+        return _Spellings("instrument", self._reads.state.exchange.instruments)
+
+    def _of_fees(self, symbol: str, account: str | None) -> str | None:
+        exchange = self._reads.state.exchange
+        listing = exchange.books[symbol].listing
+        if listing.settlement is None:
+            return None
+        settlement = listing.settlement
+        base, quote = exchange.assets[settlement.base_asset], exchange.assets[settlement.quote_asset]
+        fees = settlement.fees_of(account or "")
+        return warning_of_fees(listing.instrument, base, quote, fees.maker, fees.taker)
+
+
+def _is_cancel(command: Submission) -> bool:
+    return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
+
+
+def _receiver(command: Deposit | SetCredit | Transfer) -> str:
+    return command.to_account if isinstance(command, Transfer) else command.account

@@ -1,0 +1,295 @@
+"""What the declaration of a request consists of, and what its handler gets.
+
+Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true` as they were written, lists as JSON.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from functools import lru_cache
+from typing import Any, Final, NamedTuple, TypeVar, final
+
+import msgspec
+
+from raftbook.engine.exchange import Exchange
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.doors.binance.common.errors import (
+    INVALID_SYMBOL,
+    MALFORMED,
+    UNAVAILABLE,
+    UNREAD,
+    BinanceError,
+    Fault,
+)
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
+
+_T = TypeVar("_T")
+
+TIMEOUT_S: Final = 5.0
+"""For the answer of the history."""
+
+_MOST_MILLISECONDS: Final = 10**14
+"""A larger time is in microseconds."""
+_LATEST: Final = MAX_INTEGER // 2
+"""Later times count as this one, in the year 2116, so that what is added to them still fits 64 bits."""
+
+
+@final
+class Signer:
+    """Who sent a request. `account` is the one that its key is for."""
+
+    def __init__(self, caller: Caller, account: str, sent_at: int, not_after: int | None, order_id: str) -> None:
+        self.caller = caller
+        self.account = account
+        self.sent_at = sent_at
+        """In ns, by the client's clock."""
+        self.not_after = not_after
+        """In ns. The request is not valid any more after this log time."""
+        self.order_id = order_id
+        """The client's id for an order or a list of the request that has none. A copy of the request has the same."""
+
+
+@final
+class Counts:
+    """How many requests each address has sent in the present interval, or how many orders each account."""
+
+    MOST_NAMES: Final = 20_000
+
+    def __init__(self, interval_s: int, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._interval_s = interval_s
+        self._interval = 0
+        self._counts: dict[str, int] = {}
+
+    def add(self, name: str) -> int:
+        """Count one more, and return how many there are."""
+        count = self._counts[name] = self.of(name) + 1
+        return count
+
+    def of(self, name: str) -> int:
+        interval = int(self._clock() // self._interval_s)
+        if interval != self._interval or len(self._counts) >= self.MOST_NAMES:
+            self._interval = interval
+            self._counts.clear()
+        return self._counts.get(name, 0)
+
+
+Submit = Callable[[Caller, Command], Awaitable[Report]]
+
+
+@final
+class Call:
+    """A request with the values of its parameters by name: what was sent, the default, or None."""
+
+    def __init__(
+        self, desk: NodeDesk, caller: Caller, values: dict[str, Any], order_counts: Counts, signer: Signer | None = None
+    ) -> None:
+        self.desk = desk
+        self.caller = caller
+        self.values = values
+        self.order_counts = order_counts
+        """How many orders each account has sent."""
+        self.signer = signer
+        """Who sent it, if the request needs a key."""
+        self.submit: Submit | None = None
+        """Enters a command after the earlier ones of its connection. None if the request came by itself."""
+
+    @property
+    def reads(self) -> Reads:
+        return self.desk.reads
+
+    @property
+    def is_strict(self) -> bool:
+        return self.desk.reads.config.binance.strict
+
+    @property
+    def known_signer(self) -> Signer:
+        """Of a request that needs a key."""
+        assert self.signer is not None, "the request is declared without a role"
+        return self.signer
+
+    def times(self) -> tuple[int, int]:
+        """The first time of `startTime`, and the first one after `endTime`. In ns."""
+        from_time, to_time = self.values.get("startTime"), self.values.get("endTime")
+        return from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
+
+    def instrument(self) -> Instrument:
+        """That of the parameter `symbol`."""
+        return self.instrument_in(self.reads.state.exchange)
+
+    def instrument_in(self, exchange: Exchange) -> Instrument:
+        instrument = exchange.instruments.get(self.values["symbol"])
+        if instrument is None or not is_listed(instrument):
+            raise no_such_symbol(self.reads.stale_since)
+        return instrument
+
+
+def no_such_symbol(stale_since: int | None) -> BinanceError:
+    """Clients give up after "Invalid symbol". So a node that may be behind its cluster tells them to try again."""
+    return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
+
+
+def is_listed(instrument: Instrument) -> bool:
+    """Whether Binance's clients can trade it: they need its assets, and stream names have it in small letters."""
+    return instrument.base_asset is not None and instrument.symbol == instrument.symbol.upper()
+
+
+Handler = Callable[[Call], Awaitable[object]]
+"""Its answer is a document of plain values, Raw JSON and Items."""
+
+
+class Parameter(NamedTuple):
+    """`read` makes the value of a text. If it raises ValueError, the request is answered with `fault`."""
+
+    read: Callable[[str], Any]
+    default: Any = None
+    is_required: bool = False
+    fault: Fault = MALFORMED
+
+
+@final
+class Request:
+    """A request, such as `GET /api/v3/depth`. On /ws-api it is called `name`, or is not there if it has none.
+
+    `role` is what the key that signs it must have at least. Public requests have none.
+    """
+
+    __slots__ = ("_defaults", "_parameters", "_required", "handle", "method", "name", "path", "role")
+
+    def __init__(
+        self, http: str, name: str, handle: Handler, role: Role | None = None, /, **parameters: Parameter
+    ) -> None:
+        self.method, _, self.path = http.partition(" ")
+        self.name = name
+        self.handle = handle
+        self.role = role
+        self._parameters = parameters
+        self._defaults = {name: parameter.default for name, parameter in parameters.items()}
+        self._required = [name for name, parameter in parameters.items() if parameter.is_required]
+
+    def read(self, given: dict[str, str]) -> dict[str, Any]:
+        """The values of all its parameters. Raises BinanceError for what is unknown, missing or malformed."""
+        values = self._defaults.copy()
+        for name, text in given.items():
+            parameter = self._parameters.get(name)
+            if parameter is None:
+                raise BinanceError(UNREAD)
+            try:
+                values[name] = parameter.read(text)
+            except ValueError:
+                raise BinanceError(parameter.fault if text else MALFORMED, name) from None
+        for name in self._required:
+            if name not in given:
+                raise BinanceError(MALFORMED, name)
+        return values
+
+
+# --- Values -----------------------------------------------------------------------------------------------------------
+
+
+def _text(text: str) -> str:
+    if not text:
+        raise ValueError
+    return text
+
+
+def _texts(text: str) -> list[str]:
+    """A JSON array of texts, or one text."""
+    if text[:1] != "[":
+        return [_text(text)]
+    try:
+        return msgspec.json.decode(text, type=list[str])
+    except msgspec.MsgspecError as error:
+        raise ValueError from error
+
+
+def exact_number(text: str) -> int:
+    """A whole number of at most 19 digits."""
+    if not (text.isascii() and text.isdigit() and len(text) < 20):
+        raise ValueError
+    return int(text)
+
+
+def whole_number(text: str) -> int:
+    """An id, a time or a count. One beyond 64 bits finds the same as the largest that fits."""
+    return min(exact_number(text), MAX_INTEGER)
+
+
+def read_time(text: str) -> int:
+    """In ns. Clients send milliseconds or microseconds."""
+    time = whole_number(text)
+    return min(time * (MILLISECOND_NS if time < _MOST_MILLISECONDS else 1_000), _LATEST)
+
+
+def _first_time(text: str) -> int:
+    """Answers show whole milliseconds, so a range of time has whole milliseconds too."""
+    time = read_time(text)
+    return time + -time % MILLISECOND_NS
+
+
+def _last_time(text: str) -> int:
+    """The beginning of the last millisecond of a range."""
+    time = read_time(text)
+    return time - time % MILLISECOND_NS
+
+
+@lru_cache(maxsize=4096)
+def number(text: str) -> Number:
+    """An exact number above zero. Cached, as prices and quantities repeat."""
+    found = parse_number(text.encode(), 1) if len(text) <= MAX_NUMBER_CHARACTERS else None
+    if isinstance(found, Number):
+        return found
+    raise ValueError(text)
+
+
+def matching(pattern: str) -> Parameter:
+    """A text of this shape."""
+    matches = re.compile(pattern, re.ASCII).fullmatch
+
+    def read(text: str) -> str:
+        if matches(text) is None:
+            raise ValueError(text)
+        return text
+
+    return Parameter(read)
+
+
+def up_to(most: int, default: int) -> Parameter:
+    """How many are wanted. More than `most` counts as that many."""
+
+    def read(text: str) -> int:
+        count = whole_number(text)
+        if count == 0:
+            raise ValueError
+        return min(count, most)
+
+    return Parameter(read, default)
+
+
+def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
+    """Reads one of these words, and returns its value."""
+
+    def read(text: str) -> _T:
+        if text not in values:
+            raise ValueError(text)
+        return values[text]
+
+    return read
+
+
+TEXT: Final = Parameter(_text)
+TEXTS: Final = Parameter(_texts)
+REQUIRED: Final = TEXT._replace(is_required=True)
+FLAG: Final = Parameter(word_of({"true": True, "false": False}))
+NUMBER: Final = Parameter(whole_number)
+AMOUNT: Final = Parameter(number)
+START_TIME: Final = Parameter(_first_time)
+END_TIME: Final = Parameter(_last_time)

@@ -1,0 +1,174 @@
+"""Who sends a signed request. It names the API key by its id, and its parameters are signed with the key's secret.
+
+A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client
+order id: an order without one gets an id that is made from the signature, unless the API is strict.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from base64 import b64decode, urlsafe_b64encode
+from hashlib import sha256
+from typing import Final
+
+from raftbook.security.hmac_secrets import is_signed, secret_of
+from raftbook.security.signing import verify_bytes
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.doors.binance.common.calls import Signer, number, read_time
+from raftbook.serving.doors.binance.common.errors import (
+    BAD_KEY,
+    EARLY,
+    LATE,
+    MALFORMED,
+    REFUSED_KEY,
+    UNAVAILABLE,
+    WRONG_SIGNATURE,
+    BinanceError,
+)
+from raftbook.vocabulary.records import KeyRecord
+from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
+
+MOST_AHEAD_NS: Final = 1_000_000_000
+"""How far a timestamp may be ahead of the node's clock."""
+_WINDOW_NS: Final = 5_000_000_000
+_LONGEST_WINDOW_NS: Final = 60_000_000_000
+_MILLISECOND_DECIMALS: Final = 6
+"""A millisecond in ns."""
+
+_HMAC: Final = re.compile(r"[0-9A-Fa-f]{64}", re.ASCII)
+_ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
+
+
+class Signatures:
+    """The API keys of the cluster. If it requires none, the name of an account is its key."""
+
+    def __init__(self, desk: NodeDesk) -> None:
+        self._desk = desk
+
+    def signer(
+        self,
+        caller: Caller,
+        key: str,
+        signed: bytes | None,
+        signature: str,
+        given: dict[str, str],
+        role: Role,
+        now: int,
+    ) -> Signer:
+        """Checks the key, the time, and that `signature` is that of `signed`; then signs the caller in. About 100 µs.
+
+        Without `signed`, the signature covers the parameters `given`, sorted by name. Takes `timestamp`, `recvWindow`,
+        `signature` and `apiKey` out of them. `now` is the node's `log_time_now`.
+        """
+        record = self._find(key, role)
+        if not signature:
+            raise BinanceError(MALFORMED, "signature")
+        if "timestamp" not in given:
+            raise BinanceError(MALFORMED, "timestamp")
+        needs_id = _has_unnamed_order(given)
+        if signed is None:
+            signed = _sorted_parameters(given) if needs_id or record is not None else b""
+        times = self._take_times(given, now)
+        # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
+        proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
+        order_id = id_made_of(proof) if needs_id else ""
+        return _signed_in(caller, record, key, times, order_id)
+
+    def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
+        """As `signer`, for a request without signature on a connection that has logged on with this key."""
+        record = self._find(key, role)
+        order_id = random_id() if _has_unnamed_order(given) else ""
+        return _signed_in(caller, record, key, self._take_times(given, now), order_id)
+
+    def _find(self, key: str, role: Role) -> KeyRecord | None:
+        """The record of the key. None if no keys are required."""
+        if self._desk.keys is None:
+            if not (key.isascii() and IDENTIFIERS.allows(key.encode())):
+                raise BinanceError(BAD_KEY)
+            return None
+        if KEY_ID_PATTERN.fullmatch(key) is None:
+            raise BinanceError(BAD_KEY)
+        record = self._desk.keys.find(key)
+        if record is None and self._desk.reads.stale_since is not None:
+            raise BinanceError(UNAVAILABLE)  # The key may be newer than this node's state.
+        if (
+            record is None
+            or record.revoked_at is not None
+            or record.role < role
+            or len(record.accounts) != 1
+            or record.accounts[0] == ALL_ACCOUNTS
+        ):
+            raise BinanceError(REFUSED_KEY)
+        return record
+
+    def _take_times(self, given: dict[str, str], now: int) -> tuple[int, int | None]:
+        """When the request was sent, and until when it is valid. Without a timestamp, it was sent `now`."""
+        given.pop("signature", None)
+        given.pop("apiKey", None)
+        window = given.pop("recvWindow", None)
+        window_ns = _read_window(window)
+        text = given.pop("timestamp", None)
+        if text is None:
+            return now, None if window is None else now + window_ns
+        try:
+            timestamp = read_time(text)
+        except ValueError:
+            raise BinanceError(MALFORMED, "timestamp") from None
+        if timestamp > now + MOST_AHEAD_NS:
+            raise BinanceError(EARLY)
+        if timestamp + window_ns < now:
+            raise BinanceError(LATE)
+        return timestamp, timestamp + window_ns
+
+    def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
+        """The bytes of the signature, which is valid."""
+        master = self._desk.hmac_master
+        if _HMAC.fullmatch(signature) is not None:
+            if master is not None and is_signed(secret_of(master, record), signature, signed):
+                return bytes.fromhex(signature)
+            raise BinanceError(WRONG_SIGNATURE)
+        text = signature.replace(" ", "+")  # Some clients do not percent-encode it.
+        raw = b64decode(text) if _ED25519.fullmatch(text) is not None else b""
+        if not verify_bytes(record.public_key, raw, signed):
+            raise BinanceError(WRONG_SIGNATURE)
+        return raw
+
+
+def random_id() -> str:
+    return secrets.token_urlsafe(16)
+
+
+def id_made_of(data: bytes) -> str:
+    return urlsafe_b64encode(sha256(data).digest())[:22].decode()
+
+
+def _has_unnamed_order(given: dict[str, str]) -> bool:
+    """A list counts as one."""
+    return "newClientOrderId" not in given and ("side" in given or "workingSide" in given)
+
+
+def _sorted_parameters(given: dict[str, str]) -> bytes:
+    return "&".join([f"{name}={given[name]}" for name in sorted(given) if name != "signature"]).encode()
+
+
+def _signed_in(
+    caller: Caller, record: KeyRecord | None, key: str, times: tuple[int, int | None], order_id: str
+) -> Signer:
+    if record is not None:
+        caller.sign_in(record)
+    return Signer(caller, key if record is None else record.accounts[0], times[0], times[1], order_id)
+
+
+def _read_window(text: str | None) -> int:
+    """`recvWindow` in ns. It is in milliseconds."""
+    if text is None:
+        return _WINDOW_NS
+    try:
+        window_ns = number(text).to_units(_MILLISECOND_DECIMALS)
+    except ValueError:
+        window_ns = None
+    if window_ns is None or window_ns > _LONGEST_WINDOW_NS:
+        raise BinanceError(MALFORMED, "recvWindow")
+    return window_ns

@@ -1,0 +1,358 @@
+"""Orders, fills and commissions as Binance shows them. Prices and quantities are texts, as /v1 writes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from raftbook.engine.instrument.listing import Fees
+from raftbook.formats.json import Json, decimal_text
+from raftbook.formats.json.numbers import number_text
+from raftbook.records.history.items import PreventedMatch
+from raftbook.serving.desk.order_pasts import KnownOrder, is_exit
+from raftbook.serving.doors.binance.common.labels import echo_in
+from raftbook.vocabulary.codes import CANCELED, FILLED, INACTIVE, OPEN, UNTRIGGERED
+from raftbook.vocabulary.events import Event, OrderEvent, OrderState, Trade
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import (
+    FEE_DECIMALS,
+    HUNDRED_PERCENT,
+    PERCENT_DECIMALS,
+    Number,
+    OrderStatus,
+    OrderType,
+    Peg,
+    Reason,
+    SelfTradePrevention,
+    Side,
+    TimeInForce,
+    Trigger,
+    row_of,
+)
+
+PREVENTIONS: Final[Mapping[SelfTradePrevention, str]] = {
+    SelfTradePrevention.NONE: "NONE",
+    SelfTradePrevention.CANCEL_NEWEST: "EXPIRE_TAKER",
+    SelfTradePrevention.CANCEL_OLDEST: "EXPIRE_MAKER",
+    SelfTradePrevention.CANCEL_BOTH: "EXPIRE_BOTH",
+    SelfTradePrevention.DECREMENT_AND_CANCEL: "DECREMENT",
+}
+
+SIDES: Final[Mapping[Side, str]] = {Side.BUY: "BUY", Side.SELL: "SELL"}
+ORDER_TYPES: Final[Mapping[OrderType, str]] = {
+    OrderType.LIMIT: "LIMIT",
+    OrderType.MARKET: "MARKET",
+    OrderType.STOP: "STOP_LOSS",
+    OrderType.STOP_LIMIT: "STOP_LOSS_LIMIT",
+}
+TAKE_PROFIT_TYPES: Final[Mapping[OrderType, str]] = {
+    OrderType.STOP: "TAKE_PROFIT",
+    OrderType.STOP_LIMIT: "TAKE_PROFIT_LIMIT",
+}
+PROFIT_TRIGGERS: Final[Mapping[Side, Trigger]] = {Side.BUY: Trigger.BELOW, Side.SELL: Trigger.ABOVE}
+TRAILING_DELTAS: Final = range(1, HUNDRED_PERCENT)
+"""In hundredths of a percent."""
+PEGS: Final[Mapping[Peg, str]] = {Peg.SAME_SIDE: "PRIMARY_PEG", Peg.OTHER_SIDE: "MARKET_PEG"}
+PEG_OFFSET_TYPE: Final = "PRICE_LEVEL"
+POST_ONLY: Final = "LIMIT_MAKER"
+TIMES_IN_FORCE: Final[Mapping[TimeInForce, str]] = {
+    TimeInForce.GTC: "GTC",
+    TimeInForce.IOC: "IOC",
+    TimeInForce.FOK: "FOK",
+    TimeInForce.DAY: "GTC",
+    TimeInForce.GTD: "GTC",
+}
+_CANCELED_BY_OWNER: Final = (None, Reason.REQUESTED, Reason.MASS_CANCEL, Reason.REPLACED_TO_ZERO)
+"""None: the reason is not known any more."""
+_EXPIRY_REASONS: Final[Mapping[str, str]] = {
+    Reason.IOC: "UNFILLED_IOC_QUANTITY_EXPIRED",
+    Reason.FOK: "UNFILLED_FOK_ORDER_EXPIRED",
+    Reason.NO_LIQUIDITY: "INSUFFICIENT_LIQUIDITY",
+    Reason.TOO_MANY_MATCHES: "INSUFFICIENT_LIQUIDITY",
+    Reason.MARKET_PROTECTION: "EXECUTION_RULE_PRICE_RANGE_EXCEEDED",
+    Reason.VOLATILITY: "EXECUTION_RULE_PRICE_RANGE_EXCEEDED",
+    Reason.POST_ONLY_WOULD_TRADE: "REJECTED",
+    Reason.OCO: "OCO_TRIGGER",
+    Reason.SELF_TRADE: "OCO_TRIGGER",  # Only an order that has ended with its list expires for this reason.
+}
+NO_TRADE_GROUP: Final = -1
+NO_LIST: Final = -1
+ACKNOWLEDGED: Final = ("symbol", "orderId", "orderListId", "clientOrderId", "transactTime")
+"""The fields of an answer of the type ACK."""
+
+MILLISECOND_NS: Final = 1_000_000
+_NO_FEE: Final = "0.000000"
+
+
+def notional(instrument: Instrument, amount: int) -> str:
+    """Price times quantity, or a sum of that."""
+    return decimal_text(amount, instrument.price_decimals + instrument.quantity_decimals)
+
+
+# --- Orders -----------------------------------------------------------------------------------------------------------
+
+
+def _tail(order: OrderState) -> Any:
+    """The order itself. Type checkers do not see the fields that it has from the tail of a NewOrder."""
+    return order
+
+
+def list_id_of(order: OrderState) -> int:
+    return order.list_id or NO_LIST
+
+
+def order_type(order: OrderState) -> str:
+    if _tail(order).trigger is PROFIT_TRIGGERS[order.side]:
+        return TAKE_PROFIT_TYPES[order.order_type]
+    return POST_ONLY if order.post_only else ORDER_TYPES[order.order_type]
+
+
+def order_status(known: KnownOrder) -> str:
+    order = known.order
+    if known.reason == Reason.SELF_TRADE and known.match_id is None and order.list_id is not None:
+        return "EXPIRED"  # Another order of its list has met an own order.
+    return status_word(order.status, order.filled_quantity, known.reason)
+
+
+def status_word(status: int, filled_quantity: int, reason: str | None) -> str:
+    """`reason` is why the order was canceled, if it was."""
+    if status in (OPEN, UNTRIGGERED):
+        return "PARTIALLY_FILLED" if filled_quantity else "NEW"
+    if status == FILLED:
+        return "FILLED"
+    if status == INACTIVE:
+        return "PENDING_NEW"
+    if reason == Reason.SELF_TRADE:
+        return "EXPIRED_IN_MATCH"
+    return "CANCELED" if reason in _CANCELED_BY_OWNER and status == CANCELED else "EXPIRED"
+
+
+def _expiry_reason(known: KnownOrder) -> str:
+    word = _EXPIRY_REASONS.get(known.reason or "")
+    if word is None:
+        return "EXCHANGE_CANCELED"
+    if known.order.list_id is None or is_working(known):
+        return word
+    # It has ended with its list, and has the reason of another order.
+    return "OTO_PHASE_ONE_EXPIRED" if is_exit(known.order) and not known.activated_at else "OCO_TRIGGER"
+
+
+def is_working(known: KnownOrder) -> bool:
+    """Whether the order has arrived at the book. It stays so when the order has ended."""
+    order = known.order
+    if order.status is OrderStatus.OPEN or order.filled_quantity > 0 or _arrival(known) > 0:
+        return True
+    return not (row_of(order.order_type).is_stop or is_exit(order))
+
+
+def working_time(known: KnownOrder) -> int:
+    return _arrival(known) // MILLISECOND_NS if is_working(known) else -1
+
+
+def _arrival(known: KnownOrder) -> int:
+    """When the order arrived at the book. 0 if it has not, or if that is not known."""
+    if row_of(known.order.order_type).is_stop:
+        return known.triggered_at
+    return known.activated_at if is_exit(known.order) else known.accepted_at
+
+
+def limit_price(order: OrderState, instrument: Instrument) -> str:
+    """The `price` that the client has named, or 0. The exchange gives one to a pegged order and to a stop that buys."""
+    if _tail(order).peg is not None:
+        return _amount_text(echo_in(order).amount, instrument.price_decimals)
+    return decimal_text(0 if order.order_type is OrderType.STOP else order.price or 0, instrument.price_decimals)
+
+
+def quote_quantity(order: OrderState, instrument: Instrument) -> str:
+    """The `quoteOrderQty` that the order was entered with, or 0."""
+    amount = _tail(order).proceeds or echo_in(order).amount if order.order_type is OrderType.MARKET else None
+    return _amount_text(amount, instrument.price_decimals + instrument.quantity_decimals)
+
+
+def _amount_text(amount: Number | None, decimals: int) -> str:
+    if amount is None:
+        return decimal_text(0, decimals)
+    units = amount.to_units(decimals)
+    return number_text(amount) if units is None else decimal_text(units, decimals)
+
+
+def conditional_fields(known: KnownOrder, instrument: Instrument) -> Json:
+    """What only some orders have, in answers and in events."""
+    order, echo, tail = known.order, echo_in(known.order), _tail(known.order)
+    fields: Json = {}
+    if echo.strategy_id is not None:
+        fields["strategyId"] = echo.strategy_id
+    if echo.strategy_type is not None:
+        fields["strategyType"] = echo.strategy_type
+    if tail.trailing_percent is not None:
+        fields["trailingDelta"] = tail.trailing_percent.to_units(PERCENT_DECIMALS)
+        fields["trailingTime"] = -1 if order.trailing_since is None else order.trailing_since // MILLISECOND_NS
+    if tail.peg is not None:
+        fields["pegPriceType"] = PEGS[tail.peg]
+        fields["peggedPrice"] = decimal_text(order.price or 0, instrument.price_decimals)
+    if tail.peg_offset is not None:
+        fields["pegOffsetType"] = PEG_OFFSET_TYPE
+        fields["pegOffsetValue"] = tail.peg_offset
+    if known.match_id is not None:
+        fields["preventedMatchId"] = known.match_id
+        fields["preventedQuantity"] = decimal_text(known.prevented, instrument.quantity_decimals)
+    if order_status(known) == "EXPIRED":
+        fields["expiryReason"] = _expiry_reason(known)
+    return fields
+
+
+def order_to_json(known: KnownOrder, instrument: Instrument) -> Json:
+    """What all answers about an order have in common. order_text.py writes the same for plain orders."""
+    order, quantities = known.order, instrument.quantity_decimals
+    document: Json = {
+        "symbol": order.symbol,
+        "orderId": order.order_id,
+        "orderListId": list_id_of(order),
+        "clientOrderId": order.client_order_id,
+        "price": limit_price(order, instrument),
+        "origQty": decimal_text(order.quantity + known.decrement, quantities),
+        "executedQty": decimal_text(order.filled_quantity, quantities),
+        "origQuoteOrderQty": quote_quantity(order, instrument),
+        "cummulativeQuoteQty": notional(instrument, order.notional),
+        "status": order_status(known),
+        "timeInForce": TIMES_IN_FORCE[order.time_in_force],
+        "type": order_type(order),
+        "side": SIDES[order.side],
+        "selfTradePreventionMode": PREVENTIONS[order.self_trade_prevention],
+    }
+    if row_of(order.order_type).is_stop:
+        document["stopPrice"] = decimal_text(order.stop_price or 0, instrument.price_decimals)
+    if order.display_quantity is not None:
+        document["icebergQty"] = decimal_text(order.display_quantity, quantities)
+    document.update(conditional_fields(known, instrument))
+    return document
+
+
+def known_order_to_json(known: KnownOrder, instrument: Instrument) -> Json:
+    order = known.order
+    return {
+        **order_to_json(known, instrument),
+        "stopPrice": decimal_text(order.stop_price or 0, instrument.price_decimals),
+        "icebergQty": decimal_text(order.display_quantity or 0, instrument.quantity_decimals),
+        "time": known.accepted_at // MILLISECOND_NS,
+        "updateTime": known.changed_at // MILLISECOND_NS,
+        "isWorking": is_working(known),
+        "workingTime": working_time(known),
+    }
+
+
+def placed_to_json(known: KnownOrder, fills: list[Json] | None, instrument: Instrument) -> Json:
+    document = order_to_json(known, instrument)
+    document["transactTime"] = known.accepted_at // MILLISECOND_NS
+    document["workingTime"] = working_time(known)
+    if fills is not None:
+        document["fills"] = fills
+    return document
+
+
+def canceled_to_json(known: KnownOrder, name: str | None, time: int, instrument: Instrument) -> Json:
+    """`name` is the client's id for the cancel."""
+    return {
+        **order_to_json(known, instrument),
+        "clientOrderId": name or known.order.client_order_id,
+        "origClientOrderId": known.order.client_order_id,
+        "transactTime": time // MILLISECOND_NS,
+    }
+
+
+def amended_to_json(known: KnownOrder, event: OrderEvent, instrument: Instrument) -> Json:
+    document = order_to_json(known, instrument)
+    document.pop("preventedQuantity", None)
+    document["origClientOrderId"] = known.order.client_order_id
+    document["qty"] = document.pop("origQty")
+    document["preventedQty"] = decimal_text(known.prevented, instrument.quantity_decimals)
+    document["quoteOrderQty"] = document.pop("origQuoteOrderQty")
+    document["cumulativeQuoteQty"] = document.pop("cummulativeQuoteQty")
+    document["workingTime"] = working_time(known)
+    return {"transactTime": event.timestamp // MILLISECOND_NS, "executionId": event.sequence, "amendedOrder": document}
+
+
+def amendment_to_json(event: OrderEvent, old_quantity: int | None, new_quantity: int, instrument: Instrument) -> Json:
+    """`old_quantity` is None if it is not known."""
+    document: Json = {
+        "symbol": event.symbol,
+        "orderId": event.order.order_id,
+        "executionId": event.sequence,
+        "origClientOrderId": event.order.client_order_id,
+        "newClientOrderId": event.order.client_order_id,
+        "newQty": decimal_text(new_quantity, instrument.quantity_decimals),
+        "time": event.timestamp // MILLISECOND_NS,
+    }
+    if old_quantity is not None:
+        document["origQty"] = decimal_text(old_quantity, instrument.quantity_decimals)
+    return document
+
+
+def match_to_json(match: PreventedMatch, price: int | None, instrument: Instrument) -> Json:
+    """As the answer to its taker has it. `price` is the maker's, if it is known."""
+    document: Json = {"preventedMatchId": match.ended_order_id, "makerOrderId": match.maker_order_id}
+    if price is not None:
+        document["price"] = decimal_text(price, instrument.price_decimals)
+    if match.taker_quantity:
+        document["takerPreventedQuantity"] = decimal_text(match.taker_quantity, instrument.quantity_decimals)
+    if match.maker_quantity:
+        document["makerPreventedQuantity"] = decimal_text(match.maker_quantity, instrument.quantity_decimals)
+    return document
+
+
+def listed_match_to_json(match: PreventedMatch, price: int | None, instrument: Instrument) -> Json:
+    return {
+        "symbol": match.symbol,
+        **match_to_json(match, price, instrument),
+        "takerOrderId": match.taker_order_id,
+        "makerSymbol": match.symbol,
+        "tradeGroupId": NO_TRADE_GROUP,
+        "selfTradePreventionMode": PREVENTIONS[match.mode],
+        "transactTime": match.timestamp // MILLISECOND_NS,
+    }
+
+
+def fills_to_json(events: Iterable[Event], order_id: int, instrument: Instrument) -> list[Json]:
+    """The trades of one order among these events."""
+    return [
+        fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
+        for event in events
+        if isinstance(event, Trade) and order_id in (event.maker_order_id, event.taker_order_id)
+    ]
+
+
+def fill_to_json(trade: Trade, instrument: Instrument, *, is_maker: bool) -> Json:
+    """One side of a trade. A trade names the assets of its fees only if one is not the quote asset."""
+    fee = trade.maker_fee if is_maker else trade.taker_fee
+    asset = trade.maker_fee_asset if is_maker else trade.taker_fee_asset
+    return {
+        "price": decimal_text(trade.price, instrument.price_decimals),
+        "qty": decimal_text(trade.quantity, instrument.quantity_decimals),
+        "commission": "0" if fee is None else number_text(fee),
+        "commissionAsset": asset or instrument.quote_asset,
+        "tradeId": trade.trade_id,
+    }
+
+
+# --- Commissions ------------------------------------------------------------------------------------------------------
+
+
+def rate_text(fee: int) -> str:
+    """A fee as a fraction."""
+    return decimal_text(fee, FEE_DECIMALS + 2)
+
+
+def rates_to_json(fees: Fees) -> Json:
+    return {"maker": rate_text(fees.maker), "taker": rate_text(fees.taker), "buyer": _NO_FEE, "seller": _NO_FEE}
+
+
+def commissions_to_json(fees: Fees, suffix: str = "") -> Json:
+    """Binance has several commissions and a discount, and raftbook has one. The names may have a suffix."""
+    rates = rates_to_json(fees)
+    no_rates = dict.fromkeys(rates, _NO_FEE)
+    return {
+        f"standardCommission{suffix}": rates,
+        f"specialCommission{suffix}": no_rates,
+        f"taxCommission{suffix}": no_rates,
+        "discount": {"enabledForAccount": False, "enabledForSymbol": False, "discountAsset": "", "discount": _NO_FEE},
+    }

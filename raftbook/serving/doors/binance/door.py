@@ -1,0 +1,42 @@
+"""Which requests are for this API, and who answers them."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.doors.binance import streams, ws_api
+from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.errors import BinanceError
+from raftbook.serving.doors.binance.http_api import HttpApi, refusal
+from raftbook.serving.doors.binance.websocket import options_of
+from raftbook.serving.server.conversation import Upgrade, is_handshake
+from raftbook.serving.server.entrance import Door
+
+PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
+
+
+def binance_door(desk: NodeDesk) -> Door:
+    backend = Backend(desk)
+    http_api, market_streams = HttpApi(backend), streams.Streams(backend)
+
+    def answer_handshake(scope: Scope) -> Response:
+        try:
+            options = options_of(scope)
+        except BinanceError as error:
+            return refusal(error)
+        if scope["path"] == ws_api.PATH:
+            return Upgrade(partial(ws_api.ApiSession, backend, scope, options))
+        return Upgrade(partial(streams.StreamSession, market_streams, backend, scope, options))
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        if is_handshake(scope) and (scope["path"] == ws_api.PATH or f"{scope['path']}/".startswith(streams.PATHS)):
+            await answer_handshake(scope)(scope, receive, send)
+        else:
+            await http_api(scope, receive, send)
+
+    return Door(PATHS, serve, [*http_api.routes.values()], refusal)

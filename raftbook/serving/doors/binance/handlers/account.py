@@ -1,0 +1,172 @@
+"""Handlers of the requests that ask what an account has: trades, money, and what it pays."""
+
+from __future__ import annotations
+
+import sys
+import zlib
+from typing import Final
+
+from raftbook.engine.instrument.listing import Fees
+from raftbook.formats.json import Json, decimal_text
+from raftbook.formats.json.numbers import number_text
+from raftbook.records.history.questions import TAKER, Find, Page
+from raftbook.serving.desk.list_pasts import order_states
+from raftbook.serving.desk.order_pasts import if_answered, last_change
+from raftbook.serving.doors.binance.common import market_shapes, shapes
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.serving.doors.binance.common.rate_limits import key_limits
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.serving.doors.binance.handlers.market import find_trades, named_instruments
+from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import OrderState, Trade
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import AccountStatus, Side
+
+_COMMISSIONS_IN_ONE: Final = 100
+"""`makerCommission` is in hundredths of a percent, and fees are in ten-thousandths."""
+_PATIENCE_S: Final = 0.5
+"""How long the balances wait for the history to say when they changed."""
+_MOST_OPEN_ORDERS: Final = 1_000
+"""If an account has more, it takes too long to find their last change."""
+
+
+# --- Trades -----------------------------------------------------------------------------------------------------------
+
+
+async def trades(call: Call) -> Items:
+    instrument, name = call.instrument(), call.known_signer.account
+    found = await find_trades(call, "fills", accounts=(name,))
+    sides = [(decode_trade(answer.item), bool(answer.note & TAKER)) for answer in found]
+    has_lists = call.reads.state.exchange.feature_level >= LEVEL
+    orders = await order_states(call.reads, name, {_order_id(*side) for side in sides if has_lists})
+    return Items(sides, lambda side: _trade(side[0], side[1], orders.get(_order_id(*side)), instrument))
+
+
+def _order_id(trade: Trade, is_taker: bool) -> int:
+    return trade.taker_order_id if is_taker else trade.maker_order_id
+
+
+def _trade(trade: Trade, is_taker: bool, order: OrderState | None, instrument: Instrument) -> Json:
+    fill = shapes.fill_to_json(trade, instrument, is_maker=not is_taker)
+    return {
+        "symbol": instrument.symbol,
+        "id": fill.pop("tradeId"),
+        "orderId": _order_id(trade, is_taker),
+        "orderListId": shapes.NO_LIST if order is None else shapes.list_id_of(order),
+        **fill,
+        "quoteQty": shapes.notional(instrument, trade.price * trade.quantity),
+        "time": trade.timestamp // MILLISECOND_NS,
+        "isBuyer": (trade.taker_side is Side.BUY) == is_taker,
+        "isMaker": not is_taker,
+        "isBestMatch": True,
+    }
+
+
+async def allocations(call: Call) -> list[Json]:
+    """Only orders that were routed to other books have allocations, and raftbook routes none."""
+    call.instrument()
+    return []
+
+
+async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[Json]:
+    question = Find("fills", sys.maxsize, accounts=(order.account,), order_id=order.order_id)
+    found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+    return [
+        shapes.fill_to_json(decode_trade(answer.item), instrument, is_maker=not answer.note & TAKER) for answer in found
+    ]
+
+
+# --- Money ------------------------------------------------------------------------------------------------------------
+
+
+async def account(call: Call) -> Json:
+    """The commission is the highest that the account pays in any instrument."""
+    exchange, name = call.reads.state.exchange, call.known_signer.account
+    fees = [fees_of(call, instrument) for instrument in named_instruments(call)]
+    highest = Fees(max((one.maker for one in fees), default=0), max((one.taker for one in fees), default=0))
+    is_active = exchange.account_record(name).status is AccountStatus.ACTIVE
+    balances = {record.asset: record for record in exchange.balances(name)}
+    changed_at = await _changed_at(call)
+    return {
+        "makerCommission": -(-highest.maker // _COMMISSIONS_IN_ONE),
+        "takerCommission": -(-highest.taker // _COMMISSIONS_IN_ONE),
+        "buyerCommission": 0,
+        "sellerCommission": 0,
+        "commissionRates": shapes.rates_to_json(highest),
+        "canTrade": is_active,
+        "canWithdraw": is_active,
+        "canDeposit": is_active,
+        "brokered": False,
+        "requireSelfTradePrevention": False,
+        "preventSor": False,
+        "updateTime": changed_at // MILLISECOND_NS,
+        "accountType": "SPOT",
+        "balances": [
+            {
+                "asset": asset,
+                "free": number_text(balances[asset].free) if asset in balances else decimal_text(0, decimals),
+                "locked": number_text(balances[asset].held) if asset in balances else decimal_text(0, decimals),
+            }
+            for asset, decimals in exchange.assets.values()
+            if asset in balances or not call.values["omitZeroBalances"]
+        ],
+        "permissions": ["SPOT"],
+        "uid": zlib.crc32(name.encode()),
+    }
+
+
+async def _changed_at(call: Call) -> int:
+    """When the account last changed. If the history cannot tell, it is the time of the last entry of the log."""
+    reads, name = call.reads, call.known_signer.account
+    exchange = reads.state.exchange
+    now = exchange.time
+    if any(instrument.fee_account == name for instrument in exchange.instruments.values()):
+        return now  # The history does not find trades by who gets their fees.
+    if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
+        return now
+    found = await if_answered(reads, lambda: last_change(reads, name), _PATIENCE_S)
+    return now if found is None else found
+
+
+async def commission(call: Call) -> Json:
+    instrument = call.instrument()
+    return {"symbol": instrument.symbol, **shapes.commissions_to_json(fees_of(call, instrument))}
+
+
+async def trade_fees(call: Call) -> list[Json]:
+    return [
+        {
+            "symbol": instrument.symbol,
+            "makerCommission": shapes.rate_text(fees_of(call, instrument).maker),
+            "takerCommission": shapes.rate_text(fees_of(call, instrument).taker),
+        }
+        for instrument in named_instruments(call)
+    ]
+
+
+def fees_of(call: Call, instrument: Instrument) -> Fees:
+    settlement = call.reads.state.exchange.books[instrument.symbol].listing.settlement
+    assert settlement is not None, "only instruments with assets are listed"
+    return settlement.fees_of(call.known_signer.account)
+
+
+# --- Limits ----------------------------------------------------------------------------------------------------------
+
+
+async def filters(call: Call) -> Json:
+    """All accounts have the same."""
+    has_trailing = call.reads.state.exchange.feature_level >= LEVEL
+    return {
+        "exchangeFilters": [],
+        "symbolFilters": market_shapes.filters_to_json(
+            call.instrument(), has_trailing=has_trailing, is_strict=call.is_strict
+        ),
+        "assetFilters": [],
+    }
+
+
+async def order_counts(call: Call) -> list[Json]:
+    """How many orders the account has sent to this node."""
+    return key_limits(call.caller, call.order_counts.of(call.known_signer.account))

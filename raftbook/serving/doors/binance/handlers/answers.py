@@ -1,0 +1,137 @@
+"""The whole answers to new orders and cancels, made from what the exchange did. Plain orders need none of this."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Sequence
+
+from raftbook.errors import NotReadyError, OutcomeUnknownError, RaftbookError
+from raftbook.formats.json import Json
+from raftbook.records.feed.feed import FeedEntry
+from raftbook.records.history.items import prevented_matches
+from raftbook.serving.desk.list_pasts import best_known_lists
+from raftbook.serving.desk.order_pasts import KnownOrder, best_known, entered_terms, known_orders
+from raftbook.serving.doors.binance.common import list_shapes, shapes
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.serving.doors.binance.handlers.account import fills
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, EventKind
+
+
+def reason_of_end(execution: Execution, order_id: int) -> str | None:
+    """Why the order was canceled, if it was."""
+    return next((event.reason for event in _cancels(execution) if event.order.order_id == order_id), None)
+
+
+def _cancels(execution: Execution) -> list[OrderEvent]:
+    return [one for one in execution.events if isinstance(one, OrderEvent) and one.kind is EventKind.ORDER_CANCELED]
+
+
+def known_after(execution: Execution, order: OrderState) -> KnownOrder:
+    """An order that the execution has accepted, with its past."""
+    known = KnownOrder(order, execution.timestamp, execution.timestamp, reason_of_end(execution, order.order_id))
+    for event in execution.events:
+        if isinstance(event, OrderEvent) and event.order.order_id == order.order_id:
+            known = known.after(event)
+    for match in prevented_matches(execution.events):
+        if order.order_id in (match.taker_order_id, match.maker_order_id):
+            known = known.after(match)
+    return known
+
+
+def placed_document(
+    call: Call, execution: Execution, known: KnownOrder, instrument: Instrument, *, has_fills: bool
+) -> Json:
+    order_id = known.order.order_id
+    shown = shapes.fills_to_json(execution.events, order_id, instrument) if has_fills else None
+    document = shapes.placed_to_json(known, shown, instrument)
+    matches = []
+    for match in prevented_matches(execution.events):
+        if match.taker_order_id == order_id:
+            maker = call.reads.state.exchange.order(match.maker_order_id)
+            price = match.price or (None if maker is None else maker.price)
+            matches.append(shapes.match_to_json(match, price, instrument))
+    return {**document, "preventedMatches": matches} if matches else document
+
+
+async def copied_documents(
+    call: Call, orders: Sequence[OrderState], instrument: Instrument, *, has_fills: bool
+) -> tuple[list[KnownOrder], list[Json]]:
+    """A copy is answered with the orders as they stand. Returns them with their past, and the document of each."""
+    try:
+        known = await known_orders(call.reads, orders)
+        return known, [
+            shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
+            for one in known
+        ]
+    except NotReadyError as error:  # That would tell the client that the orders were not entered.
+        raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
+
+
+async def canceled_documents(call: Call, execution: Execution, name: str | None) -> Items:
+    """One for each single order and each list that the execution has canceled. `name` is that of the cancel."""
+    reads, time = call.reads, execution.timestamp
+    groups: dict[int, list[OrderState]] = {}
+    for event in _cancels(execution):
+        groups.setdefault(event.order.list_id or event.order.order_id, []).append(event.order)
+    # If the terms of an order have changed, only the history knows whether self-trade prevention did that.
+    exchange, firsts = reads.state.exchange, [group[0] for group in groups.values()]
+    changed = [one for one in firsts if one.list_id is None and entered_terms(exchange, one.order_id) is not None]
+    pasts = {known.order.order_id: known for known in await best_known(reads, changed)}
+    lists = await best_known_lists(reads, call.known_signer.account, filter(None, (one.list_id for one in firsts)))
+    pasts |= {known.order.order_id: known for orders in lists.values() for known in orders}
+
+    def write(group: list[OrderState]) -> Json:
+        group = sorted(group, key=lambda order: order.order_id)
+        canceled = [pasts.get(order.order_id) or KnownOrder(order) for order in group]
+        instrument = exchange.instruments[group[0].symbol]
+        reports = [shapes.canceled_to_json(known, name, time, instrument) for known in canceled]
+        if (list_id := group[0].list_id) is None:
+            return reports[0]
+        document = list_shapes.list_to_json(lists.get(list_id, canceled))
+        return {**document, "transactionTime": time // shapes.MILLISECOND_NS, "orderReports": reports}
+
+    return Items([*groups.values()], write)
+
+
+async def all_cancels(call: Call, symbol: str, execution: Execution) -> AsyncIterator[Execution]:
+    """For a `cancel_all` of all the account's orders in one instrument: its own cancels, and the later ones.
+
+    A later result is `execution` with the time and the cancels of one entry. Call it as soon as the report has come.
+    Raises OutcomeUnknownError if this node cannot name them all.
+    """
+    desk, account = call.desk, call.known_signer.account
+    *named, last = execution.events
+    if not isinstance(last, MassCanceled) or last.canceled_count <= len(named):
+        yield execution
+        return
+    unknown = OutcomeUnknownError("none of the orders can trade any more, but this node cannot list them all")
+    entries, index = deque[FeedEntry](), execution.log_index - 1
+    while True:
+        feed = desk.reads.feed
+        if (newer := feed.entries_after(index)) is None:
+            raise unknown
+        entries += newer
+        index, in_book = feed.index, feed.exchange.registry.in_book(account, symbol)
+        if in_book.count == sum(group.count for group in in_book.groups):
+            break
+        try:
+            await desk.catch_up(index + 1, is_linearizable=False, wait_s=TIMEOUT_S)
+        except RaftbookError as error:
+            raise unknown from error
+    yield execution
+    after, first_new_id = max(getattr(event, "sequence", None) or 0 for event in named), MAX_INTEGER
+    while entries:
+        entry, cancels = entries.popleft(), []
+        for event in entry.by_account.get(account, ()):
+            if isinstance(event, OrderEvent) and event.symbol == symbol and (event.sequence or 0) > after:
+                if event.kind is EventKind.ORDER_ACCEPTED and not event.duplicate:
+                    first_new_id = min(first_new_id, event.order.order_id)
+                elif event.kind is EventKind.ORDER_CANCELED and event.order.order_id < first_new_id:
+                    cancels.append(event)
+        if cancels:
+            yield execution.replaced(timestamp=entry.timestamp, events=tuple(cancels))
+        await desk.slices.turn()

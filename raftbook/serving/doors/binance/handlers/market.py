@@ -1,0 +1,253 @@
+"""Handlers of the requests about instruments, assets, books and trades."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
+
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.engine.state.order_book import BookSide
+from raftbook.formats.json import Json, decimal_text
+from raftbook.market_data.aggregates import Aggregate, aggregates_of
+from raftbook.records.history.questions import (
+    Aggregates,
+    Answer,
+    Find,
+    FindAggregates,
+    Page,
+)
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.doors.binance.common import market_shapes
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, matching, no_such_symbol
+from raftbook.serving.doors.binance.common.errors import (
+    BAD_COMBINATION,
+    INVALID_STATUS,
+    NO_REFERENCE_PRICE,
+    OTHER_STATUS,
+    BinanceError,
+)
+from raftbook.serving.doors.binance.common.rate_limits import all_limits
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.records import Instrument
+
+Write = Callable[[Instrument], Json]
+"""Makes what an answer says of one instrument."""
+
+
+SYMBOL_STATUS: Final = matching("|".join([*dict.fromkeys(market_shapes.STATUSES.values()), "END_OF_DAY"]))._replace(
+    fault=INVALID_STATUS
+)
+"""No instrument here has the last one."""
+
+
+async def ping(_: Call) -> Json:
+    return {}
+
+
+async def time(call: Call) -> Json:
+    """The clock by which the node judges timestamps."""
+    return {"serverTime": call.reads.log_time_now // MILLISECOND_NS}
+
+
+async def system_status(_: Call) -> Json:
+    """0 means that the exchange is not under maintenance."""
+    return {"status": 0, "msg": "normal"}
+
+
+async def asset_details(call: Call) -> Json:
+    """Money does not come or go through this API. Some clients do not start without this answer."""
+    details = {"minWithdrawAmount": "0", "depositStatus": False, "withdrawFee": "0", "withdrawStatus": False}
+    wanted, assets = call.values["asset"], call.reads.state.exchange.assets
+    return dict.fromkeys(assets if wanted is None else assets.keys() & {wanted}, details)
+
+
+async def exchange_info(call: Call) -> Json:
+    values = call.values
+    books, listed = call.reads.state.exchange.books, _with_status(call, _named(call))
+    statuses = {one.symbol: books[one.symbol].status for one in listed}
+    if values["permissions"] is not None and "SPOT" not in values["permissions"]:
+        listed = []
+    has_sets = values["showPermissionSets"] is not False
+    has_lists = call.reads.state.exchange.feature_level >= LEVEL
+
+    def write(instrument: Instrument) -> Json:
+        status = statuses[instrument.symbol]
+        return market_shapes.instrument_to_json(
+            instrument, status, has_permission_sets=has_sets, has_lists=has_lists, is_strict=call.is_strict
+        )
+
+    return {
+        "timezone": "UTC",
+        "serverTime": call.reads.log_time_now // MILLISECOND_NS,
+        "rateLimits": all_limits(call.caller),
+        "exchangeFilters": [],
+        "symbols": Items(listed, write),
+    }
+
+
+async def execution_rules(call: Call) -> Json:
+    if sum(value is not None for value in call.values.values()) > 1:
+        raise BinanceError(BAD_COMBINATION)
+    return {"symbolRules": Items(named_instruments(call), market_shapes.rules_to_json)}
+
+
+async def reference_price(call: Call) -> Json:
+    document = reference_of(call.reads, call.instrument(), call.reads.log_time_now)
+    if document["referencePrice"] is None:
+        raise BinanceError(NO_REFERENCE_PRICE)
+    return document
+
+
+def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
+    """The price band lies around the last price. Without a band or a trade, there is no reference price."""
+    price = None if instrument.price_band is None else reads.state.exchange.books[instrument.symbol].last_price
+    return {
+        "symbol": instrument.symbol,
+        "referencePrice": None if price is None else decimal_text(price, instrument.price_decimals),
+        "timestamp": now // MILLISECOND_NS,
+    }
+
+
+async def reference_calculation(call: Call) -> Json:
+    """Binance answers so where it calculates no reference price. None of its methods gives the last price."""
+    named_instruments(call)
+    raise BinanceError(NO_REFERENCE_PRICE)
+
+
+def named_instruments(call: Call) -> list[Instrument]:
+    """Those of the parameters `symbol` and `symbols`, or all, that have the `symbolStatus`. A `symbol` must have it."""
+    found = _with_status(call, _named(call))
+    if not found and call.values.get("symbol") is not None:
+        raise BinanceError(OTHER_STATUS)
+    return found
+
+
+def _with_status(call: Call, instruments: list[Instrument]) -> list[Instrument]:
+    status, books = call.values.get("symbolStatus"), call.reads.state.exchange.books
+    if status is None:
+        return instruments
+    return [one for one in instruments if market_shapes.STATUSES[books[one.symbol].status] == status]
+
+
+def _named(call: Call) -> list[Instrument]:
+    symbols = call.values.get("symbols")
+    if call.values.get("symbol") is not None:
+        if symbols is not None:
+            raise BinanceError(BAD_COMBINATION)
+        return [call.instrument()]
+    known = call.reads.state.exchange.instruments
+    if symbols is None:
+        return [instrument for instrument in known.values() if is_listed(instrument)]
+    found = [known[symbol] for symbol in symbols if symbol in known and is_listed(known[symbol])]
+    if len(found) != len(symbols):
+        raise no_such_symbol(call.reads.stale_since)
+    return found
+
+
+def of_each(call: Call, instruments: Sequence[Instrument], write: Write) -> Json | Items:
+    """An object if one `symbol` is asked for, and else an array."""
+    return Items(instruments, write) if call.values["symbol"] is None else write(instruments[0])
+
+
+# --- Books ------------------------------------------------------------------------------------------------------------
+
+
+async def depth(call: Call) -> Json:
+    """`lastUpdateId` is the sequence of the instrument, so it is the same on all nodes."""
+    limit = call.values["limit"]
+    (instrument,) = named_instruments(call)
+    async with call.desk.reading(call.caller, 2 * limit):
+        exchange = call.reads.state.exchange
+        bids, asks = exchange.depth(instrument.symbol, limit)
+        sequence = exchange.books[instrument.symbol].sequence
+
+    def write(level: tuple[int, int]) -> list[str]:
+        return market_shapes.level_to_json(level, instrument)
+
+    return {"lastUpdateId": sequence, "bids": Items(bids, write), "asks": Items(asks, write)}
+
+
+async def book_tickers(call: Call) -> Json | Items:
+    return of_each(call, named_instruments(call), lambda instrument: best_prices(call.reads, instrument))
+
+
+async def prices(call: Call) -> Json | Items:
+    def write(instrument: Instrument) -> Json:
+        price = call.reads.state.exchange.books[instrument.symbol].last_price
+        return {"symbol": instrument.symbol, "price": decimal_text(price or 0, instrument.price_decimals)}
+
+    return of_each(call, named_instruments(call), write)
+
+
+def best_prices(reads: Reads, instrument: Instrument) -> Json:
+    book = reads.state.exchange.books[instrument.symbol]
+
+    def best(side: BookSide) -> list[str]:
+        level = side.best
+        return market_shapes.level_to_json((0, 0) if level is None else (level.price, level.quantity), instrument)
+
+    (bid_price, bid_quantity), (ask_price, ask_quantity) = best(book.bids), best(book.asks)
+    prices = {"bidPrice": bid_price, "bidQty": bid_quantity, "askPrice": ask_price, "askQty": ask_quantity}
+    return {"symbol": instrument.symbol, **prices}
+
+
+# --- Trades -----------------------------------------------------------------------------------------------------------
+
+
+async def trades(call: Call) -> Items:
+    instrument = call.instrument()
+    if call.values.get("fromId") is None:
+        found = call.reads.state.recent_trades(instrument.symbol, limit=call.values["limit"])
+    else:
+        found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
+    return Items(found, lambda trade: market_shapes.trade_to_json(trade, instrument))
+
+
+async def block_trades(call: Call) -> list[Json]:
+    """All trades are made in the book."""
+    call.instrument()
+    return []
+
+
+async def aggregate_trades(call: Call) -> Items:
+    """Oldest first: from an id or a time on, or else the latest."""
+    instrument = call.instrument()
+    limit, from_id, from_time, to_time = (call.values[name] for name in ("limit", "fromId", "startTime", "endTime"))
+    is_latest = from_id is None and from_time is None
+    found = _recent_aggregates(call.reads, instrument.symbol, limit) if is_latest and to_time is None else None
+    if found is None:
+        question = FindAggregates(instrument.symbol, limit, from_id or 0, *call.times(), is_latest)
+        found = (await call.reads.history.ask(question, Aggregates, timeout_s=TIMEOUT_S)).aggregates
+    return Items(found, lambda aggregate: market_shapes.aggregate_to_json(aggregate, instrument))
+
+
+def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
+    """None if the trades that the book keeps are too few. The first of them may continue an aggregate."""
+    kept = reads.state.recent_trades(symbol)
+    found = aggregates_of(kept)
+    return found[-limit:] if len(found) > limit or len(kept) < TRADES_KEPT else None
+
+
+async def find_trades(
+    call: Call, what: Literal["trades", "fills"], accounts: tuple[str, ...] | None = None
+) -> list[Answer]:
+    """Oldest first: from an id or a time on or of an order, or else the latest."""
+    order_id, from_id = call.values.get("orderId"), call.values.get("fromId")
+    newest_first = order_id is None and from_id is None and call.values.get("startTime") is None
+    from_time, to_time = call.times()
+    question = Find(
+        what,
+        call.values["limit"],
+        accounts=accounts,
+        symbol=call.values["symbol"],
+        order_id=order_id,
+        from_trade_id=from_id or 0,
+        from_time=from_time,
+        to_time=to_time,
+        newest_first=newest_first,
+    )
+    found = (await call.reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
+    return found[::-1] if newest_first else found

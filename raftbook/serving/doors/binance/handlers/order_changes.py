@@ -1,0 +1,209 @@
+"""Handlers of the requests that cancel, replace or amend orders. They can take several steps."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Final, NamedTuple
+
+from msgspec import Raw, msgpack
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import RaftbookError
+from raftbook.formats.json import Json
+from raftbook.serving.desk.list_pasts import best_known_lists, remembered_orders
+from raftbook.serving.desk.order_pasts import KnownOrder, entered_terms
+from raftbook.serving.doors.binance.common import list_shapes, shapes
+from raftbook.serving.doors.binance.common.calls import Call
+from raftbook.serving.doors.binance.common.errors import (
+    DUPLICATE,
+    KEEPS_ITS_ID,
+    MALFORMED,
+    NOT_CANCELED,
+    NOT_CHANGED,
+    NOT_LOWERED,
+    NOT_REPLACED,
+    PENDING_OPO,
+    REPLACED_PARTLY,
+    RESTRICTED,
+    UNAVAILABLE,
+    BinanceError,
+    fault_of,
+)
+from raftbook.serving.doors.binance.handlers.answers import all_cancels, canceled_documents, reason_of_end
+from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, below_level, check_order, new_order
+from raftbook.serving.doors.binance.handlers.order_reads import catch_up, find_order, named_order
+from raftbook.serving.doors.binance.handlers.orders import (
+    Cancellation,
+    Placement,
+    answer_to,
+    cancellation_of,
+    execute,
+    order_of,
+    read_cancel,
+)
+from raftbook.serving.server.formats.slices import Items, Packed
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
+from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, Number, OrderStatus, Reason
+
+RESTRICTIONS: Final = {"ONLY_NEW": "NEW", "ONLY_PARTIALLY_FILLED": "PARTIALLY_FILLED"}
+"""The status that an order must have, by the value of `cancelRestrictions`."""
+
+# --- Cancels ----------------------------------------------------------------------------------------------------------
+
+
+async def cancel(call: Call) -> Raw:
+    cancellation = read_cancel(call, call.reads.state.exchange)
+    return await answer_to(cancellation, await _cancel(cancellation))
+
+
+async def _cancel(cancellation: Cancellation) -> Execution:
+    """The exchange has no conditional cancel. So an order can still trade between the check and its cancel."""
+    call, command = cancellation.call, cancellation.command
+    status = call.values["cancelRestrictions"]
+    if status is not None:
+        await catch_up(call)
+        order = named_order(call, command.order_id, command.client_order_id)
+        if order is None or order.status not in LIVE_STATUSES:
+            raise BinanceError(NOT_CANCELED)
+        if shapes.order_status(KnownOrder(order)) != status:
+            raise BinanceError(RESTRICTED)
+        command = command._replace(order_id=order.order_id, client_order_id=None)
+    return await execute(call, command)
+
+
+async def cancel_all(call: Call) -> Items:
+    instrument, signer = call.instrument(), call.known_signer
+    execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
+    documents = Packed()
+    async for cancels in all_cancels(call, instrument.symbol, execution):
+        groups, write = await canceled_documents(call, cancels, None)
+        async for part in call.desk.slices.parts(groups):
+            documents.extend(msgpack.encode(write(group)) for group in part)
+    if not documents:
+        raise BinanceError(NOT_CANCELED)
+    return Items(documents, msgpack.decode)
+
+
+# --- Cancel and replace -----------------------------------------------------------------------------------------------
+
+
+class _Part(NamedTuple):
+    """What became of the cancel, or of the new order."""
+
+    result: str
+    answer: Json | Raw | None
+
+
+_DONE: Final = "SUCCESS"
+_NOT_ATTEMPTED: Final = _Part("NOT_ATTEMPTED", None)
+
+
+async def cancel_replace(call: Call) -> Json:
+    """Checks the new order, cancels the old one, and enters the new one. Until its cancel, the old one can trade."""
+    instrument, values, exchange = call.instrument(), call.values, call.reads.state.exchange
+    order_id, client_order_id = values["cancelOrderId"], values["cancelOrigClientOrderId"]
+    if order_id is None and client_order_id is None:
+        raise BinanceError(MALFORMED, "cancelOrderId")
+    command = new_order(call, exchange)
+    check_order(exchange, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
+    namesake = exchange.order_by_client_id(command.account, command.client_order_id)
+    _check_name(call, namesake, named_order(call, order_id, client_order_id))
+    call.order_counts.add(command.account)
+    may_fail = values["cancelReplaceMode"] == "ALLOW_FAILURE"
+    try:
+        cancellation = cancellation_of(call, exchange, order_id, client_order_id, values["cancelNewClientOrderId"])
+        execution = await _cancel(cancellation)
+    except BinanceError as refusal:  # After any other error, the cancel was not taken, or its outcome is unknown.
+        canceled = _Part("FAILURE", refusal.fault.to_json())
+        placed = await _place(Placement(call, command, instrument, True)) if may_fail else _NOT_ATTEMPTED
+    else:
+        old = order_of(execution)
+        if old.client_order_id == command.client_order_id:
+            namesake = old
+        if namesake is not None and call.reads.state.exchange.feature_level >= LEVEL:
+            command = _succeeding(command, namesake)
+        has_traded_meanwhile = values["cancelRestrictions"] == "NEW" and old.filled_quantity > 0
+        is_stopped = has_traded_meanwhile and not may_fail
+        placed = _NOT_ATTEMPTED if is_stopped else await _place(Placement(call, command, instrument, True))
+        canceled = _Part(_DONE, await answer_to(cancellation, execution))
+    document: Json = {
+        "cancelResult": canceled.result,
+        "newOrderResult": placed.result,
+        "cancelResponse": canceled.answer,
+        "newOrderResponse": placed.answer,
+    }
+    done = [canceled.result, placed.result].count(_DONE)
+    if done < 2:
+        raise BinanceError((REPLACED_PARTLY if done else NOT_REPLACED)._replace(data=document))
+    return document
+
+
+def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None) -> None:
+    """Raises if the old order would be canceled in vain, since `namesake` keeps the new order's client order id."""
+    if namesake is None or old is None or old.status not in LIVE_STATUSES:
+        return
+    is_copy = call.values["newClientOrderId"] is None  # The id is made from the signature.
+    ends_too = (namesake.list_id or namesake.order_id) == (old.list_id or old.order_id)
+    if is_copy or (namesake.status in LIVE_STATUSES and not ends_too):
+        raise BinanceError(DUPLICATE)
+    if call.reads.state.exchange.feature_level < LEVEL:
+        raise below_level(call, "Using a client order id again")
+
+
+def _succeeding(command: NewOrder, namesake: OrderState) -> NewOrder:
+    """The order takes over the client order id of one that has ended."""
+    generation = max(command.generation or 0, (getattr(namesake, "generation", None) or 0) + 1)
+    return command._replace(generation=min(generation, MAX_INTEGER))
+
+
+async def _place(placement: Placement) -> _Part:
+    """Raises if the outcome is unknown."""
+    try:
+        return _Part(_DONE, await answer_to(placement, await execute(placement.call, placement.command)))
+    except (BinanceError, RaftbookError) as error:
+        fault = fault_of(error)
+        if fault.status >= HTTPStatus.INTERNAL_SERVER_ERROR and fault.code != UNAVAILABLE.code:
+            raise
+        return _Part("FAILURE", fault.to_json())
+
+
+# --- Amendments -------------------------------------------------------------------------------------------------------
+
+
+async def amend(call: Call) -> Json:
+    """Lowers the quantity of an order, which keeps its place in the book and its client order id."""
+    instrument, signer, quantity = call.instrument(), call.known_signer, call.values["newQty"]
+    await catch_up(call)  # The exchange would also raise the quantity, so the check needs the latest one.
+    known = await find_order(call)
+    if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
+        raise BinanceError(KEEPS_ITS_ID)
+    if _is_in_pending_opo(call.reads.state.exchange, known.order):
+        raise BinanceError(PENDING_OPO)
+    units = quantity.to_units(instrument.quantity_decimals)
+    if units is not None:
+        units -= known.decrement  # Binance counts it as a part of the quantity.
+        if units >= known.order.quantity:
+            raise BinanceError(NOT_CHANGED if units == known.order.quantity else NOT_LOWERED)
+        quantity = Number(max(0, units), instrument.quantity_decimals)
+    execution = await execute(
+        call, ReplaceOrder(signer.account, known.order.order_id, None, None, quantity, signer.not_after)
+    )
+    event = execution.events[0]
+    assert isinstance(event, OrderEvent), "an order was changed"
+    order = order_of(execution)
+    amended = known._replace(order=order, reason=reason_of_end(execution, order.order_id))
+    document = shapes.amended_to_json(amended, event, instrument)
+    if order.list_id is not None:
+        lists = await best_known_lists(call.reads, signer.account, [order.list_id])
+        document["listStatus"] = list_shapes.amended_list_to_json(lists.get(order.list_id, [amended]))
+    return document
+
+
+def _is_in_pending_opo(exchange: Exchange, order: OrderState) -> bool:
+    """Whether its list has an inactive exit with the quantity of the entry. It would not follow an amended entry."""
+    orders = [] if order.list_id is None else remembered_orders(exchange, order.account, order.list_id)
+    entered = [entered_terms(exchange, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
+    return any(terms is not None and terms.quantity == NONE for terms in entered)

@@ -1,0 +1,243 @@
+"""Handlers of the requests that ask for the orders of an account, and for what happened to them."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import islice
+
+from msgspec import msgpack
+
+from raftbook.formats.json import Json
+from raftbook.records.history.items import PreventedMatch
+from raftbook.records.history.questions import Find, FindEnds
+from raftbook.serving.desk.order_pasts import (
+    Change,
+    KnownOrder,
+    best_known,
+    best_known_parts,
+    changes_of,
+    ended_orders,
+    entered_terms,
+    known_orders,
+)
+from raftbook.serving.desk.order_search import Conditions, found_orders, search_size
+from raftbook.serving.doors.binance.common import shapes
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
+from raftbook.serving.doors.binance.common.errors import (
+    ARCHIVED,
+    BAD_COMBINATION,
+    MALFORMED,
+    UNKNOWN_ORDER,
+    BinanceError,
+)
+from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, below_level
+from raftbook.serving.server.formats.slices import Items, Packed
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain
+from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
+
+
+async def catch_up(call: Call) -> None:
+    """Waits until this node has all that was executed before, and the earlier commands of the connection."""
+    await asyncio.sleep(0)  # Those enter the log first.
+    await call.desk.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
+
+
+# --- One order --------------------------------------------------------------------------------------------------------
+
+
+async def order(call: Call) -> Json:
+    return shapes.known_order_to_json(await find_order(call), call.instrument())
+
+
+async def find_order(call: Call) -> KnownOrder:
+    """The order that the request names."""
+    call.instrument()
+    order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
+    if order_id is None and client_order_id is None:
+        raise BinanceError(MALFORMED, "orderId")
+    if (found := named_order(call, order_id, client_order_id)) is not None:
+        return (await best_known(call.reads, [found]))[0]
+    known = None if order_id is None else await _forgotten_order(call, order_id, client_order_id)
+    if known is None:
+        raise BinanceError(UNKNOWN_ORDER)
+    return known
+
+
+def named_order(call: Call, order_id: int | None, client_order_id: str | None) -> OrderState | None:
+    """The signer's order in the request's symbol that has these ids, if the exchange remembers it."""
+    exchange, account = call.reads.state.exchange, call.known_signer.account
+    found = (
+        exchange.order_by_client_id(account, client_order_id or "") if order_id is None else exchange.order(order_id)
+    )
+    return found if found is not None and is_named(found, call.values["symbol"], account, client_order_id) else None
+
+
+def is_named(order: OrderState, symbol: str, account: str, client_order_id: str | None) -> bool:
+    """Whether a request that names an order means this one."""
+    return order.symbol == symbol and order.account == account and client_order_id in (None, order.client_order_id)
+
+
+async def _forgotten_order(call: Call, order_id: int, client_order_id: str | None = None) -> KnownOrder | None:
+    """As `named_order`, for an order that only the history has."""
+    registry, account = call.reads.state.exchange.registry, call.known_signer.account
+    if order_id in registry.orders or order_id > registry.last_order_id:
+        return None
+    found = await ended_orders(call.reads, FindEnds(account, (order_id,)))
+    return next((one for one in found if is_named(one.order, call.values["symbol"], account, client_order_id)), None)
+
+
+# --- Many orders ------------------------------------------------------------------------------------------------------
+
+
+async def open_orders(call: Call) -> Items:
+    instruments = call.reads.state.exchange.instruments
+    symbol = None if call.values["symbol"] is None else call.instrument().symbol
+    found = await account_orders(
+        call, symbol, LIVE_STATUSES, lambda orders: (one for one in orders if is_listed(instruments[one.symbol]))
+    )
+    documents = Packed()
+    async for part in best_known_parts(call.reads, call.desk.slices.parts(found)):
+        documents.extend(msgpack.encode(shapes.known_order_to_json(one, instruments[one.order.symbol])) for one in part)
+    return Items(documents, msgpack.decode)
+
+
+async def all_orders(call: Call) -> Items:
+    """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
+    instrument, values = call.instrument(), call.values
+    from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
+    symbol, times = instrument.symbol, range(*call.times())
+    known: list[KnownOrder] = []
+    if from_time is None and to_time is None:
+
+        def page(orders: Iterator[OrderState]) -> Iterable[OrderState]:
+            return deque(orders, limit) if from_id is None else islice(orders, limit)
+
+        found = await account_orders(call, symbol, tuple(OrderStatus), page, from_id or 0)
+        known = await known_orders(call.reads, [*map(decode_order, found)])
+    elif from_id is not None:
+        async for part in call.desk.slices.parts(await account_orders(call, symbol, tuple(OrderStatus), iter, from_id)):
+            known += (await _changed_in(call, part, times))[: limit - len(known)]
+            if len(known) == limit:
+                break
+    else:
+        known = await _by_time(call, symbol, times, limit, newest_first=from_time is None)
+    return Items(known, lambda one: shapes.known_order_to_json(one, instrument))
+
+
+async def _changed_in(call: Call, orders: Sequence[bytes], times: range) -> list[KnownOrder]:
+    """The orders whose last change is at one of these times."""
+    return [one for one in await known_orders(call.reads, [*map(decode_order, orders)]) if one.changed_at in times]
+
+
+async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
+    """The orders that changed first, or last. So a client that goes on from there misses none."""
+
+    def page_of(orders: Iterable[KnownOrder]) -> list[KnownOrder]:
+        by_id = {one.order.order_id: one for one in orders}
+        return sorted(by_id.values(), key=lambda one: one.changed_at, reverse=newest_first)[:limit]
+
+    live: list[KnownOrder] = []
+    async for part in call.desk.slices.parts(await account_orders(call, symbol, LIVE_STATUSES, iter)):
+        live = page_of([*live, *await _changed_in(call, part, times)])
+    accounts = (call.known_signer.account,)
+    question = Find(
+        "orders", limit, accounts, symbol, from_time=times.start, to_time=times.stop, newest_first=newest_first
+    )
+    return sorted(page_of([*live, *await ended_orders(call.reads, question)]), key=lambda one: one.order.order_id)
+
+
+async def account_orders(
+    call: Call,
+    symbol: str | None,
+    statuses: Collection[OrderStatus],
+    choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
+    from_order_id: int = 0,
+) -> Sequence[bytes]:
+    """What `choose` takes of the account's orders, which it gets by rising id. They are encoded, and may be many."""
+    conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
+
+    def chosen() -> Iterator[bytes]:
+        yield from map(encode_plain, choose(found_orders(call.reads.state.exchange, conditions)))
+
+    size = search_size(call.reads.state.exchange, conditions, sys.maxsize)
+    return await call.desk.slices.values(call.caller.name, size, chosen)
+
+
+# --- Changes of one order ---------------------------------------------------------------------------------------------
+
+
+async def amendments(call: Call) -> list[Json]:
+    """Each replace counts, also one that came through another door."""
+    instrument, values = call.instrument(), call.values
+    changes = await _changes(call, values["orderId"])
+    if changes is None:
+        raise BinanceError(UNKNOWN_ORDER)
+    if not _replaces(changes):
+        return []
+    entered = entered_terms(call.reads.state.exchange, values["orderId"])
+    if entered is None:
+        raise BinanceError(ARCHIVED)  # The history does not have the quantity that it was entered with.
+    found, decrement = [], 0
+    quantity = None if entered.quantity == NONE else entered.quantity  # An exit may have left it to the exchange.
+    for change in changes:
+        if isinstance(change, PreventedMatch):
+            decrement += change.quantity_of(values["orderId"])
+        elif change.kind is EventKind.ORDER_ACTIVATED:
+            quantity = change.order.quantity
+        elif change.kind is EventKind.ORDER_REPLACED:
+            before, quantity = quantity, change.order.quantity + decrement
+            if (change.sequence or 0) >= (values["fromExecutionId"] or 0):
+                found.append(shapes.amendment_to_json(change, before, quantity, instrument))
+    return found[: values["limit"]]
+
+
+async def prevented_matches(call: Call) -> list[Json]:
+    """By rising id. The id of a match is that of the order that it has ended."""
+    instrument, values = call.instrument(), call.values
+    match_id, order_id, from_id = values["preventedMatchId"], values["orderId"], values["fromPreventedMatchId"]
+    if (match_id is None) == (order_id is None) or (match_id is not None and from_id is not None):
+        raise BinanceError(BAD_COMBINATION)
+    changes = await _changes(call, match_id if order_id is None else order_id) or ()
+    matches = {change.ended_order_id: change for change in changes if isinstance(change, PreventedMatch)}
+    wanted = [number for number in sorted(matches) if number >= (from_id or 0) and match_id in (None, number)]
+    page = [matches[number] for number in wanted[: values["limit"]]]
+    makers = await changes_of(call.reads, [match.maker_order_id for match in page if match.price is None])
+    return [
+        shapes.listed_match_to_json(match, match.price or await _price_at(call, match, makers), instrument)
+        for match in page
+    ]
+
+
+async def _changes(call: Call, order_id: int) -> list[Change] | None:
+    """None if the signer has no such order."""
+    if call.reads.state.exchange.feature_level < LEVEL:
+        raise below_level(call, "This request")
+    if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:
+        return None
+    return (await changes_of(call.reads, [order_id]))[order_id]
+
+
+def _replaces(changes: Sequence[Change]) -> list[OrderEvent]:
+    return [one for one in changes if isinstance(one, OrderEvent) and one.kind is EventKind.ORDER_REPLACED]
+
+
+async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Change]]) -> int | None:
+    """The price that the maker had at the match. None if that is not known any more."""
+    exchange, maker_id = call.reads.state.exchange, match.maker_order_id
+    replaces = _replaces(makers[maker_id])
+    if earlier := [one for one in replaces if (one.sequence or 0) < match.sequence]:
+        return earlier[-1].order.price
+    maker = exchange.order(maker_id)
+    if replaces:
+        entered = entered_terms(exchange, maker_id)
+        is_pegged = getattr(maker, "peg", None) is not None  # Its entered price is only a limit.
+        return entered.price if entered is not None and entered.price > 0 and not is_pegged else None
+    if maker is not None:
+        return maker.price
+    forgotten = await _forgotten_order(call, maker_id)
+    return None if forgotten is None else forgotten.order.price

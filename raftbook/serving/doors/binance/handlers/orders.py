@@ -1,0 +1,203 @@
+"""New orders and plain cancels: how they are entered and answered. /ws-api does these steps without a task."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from msgspec import Raw
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import OutcomeUnknownError
+from raftbook.formats.json import Json, dumps
+from raftbook.serving.desk.order_pasts import entered_terms
+from raftbook.serving.doors.binance.common import shapes
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.serving.doors.binance.common.errors import (
+    DUPLICATE,
+    MALFORMED,
+    NOT_CANCELED,
+    BinanceError,
+    Fault,
+    fault_of_refusal,
+)
+from raftbook.serving.doors.binance.common.order_text import acknowledged_text, canceled_text, order_id_in, placed_text
+from raftbook.serving.doors.binance.handlers.account import fees_of
+from raftbook.serving.doors.binance.handlers.answers import (
+    canceled_documents,
+    copied_documents,
+    known_after,
+    placed_document,
+)
+from raftbook.serving.doors.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
+from raftbook.serving.doors.binance.handlers.order_reads import is_named
+from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
+from raftbook.vocabulary.events import OrderState, Rejection
+from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.records import Instrument
+
+_Raw: Final = Raw
+
+
+@final
+class Placement:
+    """A new order that was read. With `refuses_copy`, a copy of an earlier order is answered with an error."""
+
+    def __init__(self, call: Call, command: NewOrder, instrument: Instrument, refuses_copy: bool) -> None:
+        self.call = call
+        self.command = command
+        self._instrument = instrument
+        self._refuses_copy = refuses_copy
+
+    def answer(self, execution: Execution) -> bytes | None:
+        """The JSON, if the exchange has accepted the order. None for a copy, which needs `answer_from_history`."""
+        instrument, time, answer_type = self._instrument, execution.timestamp, self._answer_type
+        is_copy = execution.is_duplicate_order
+        if is_copy and self._refuses_copy:
+            raise BinanceError(DUPLICATE)
+        if answer_type == "ACK":
+            return acknowledged_text(execution.order_bytes(), time, instrument)
+        if is_copy:
+            return None
+        order, has_fills = execution.order_bytes(), answer_type == "FULL"
+        fills: list[Json] = []
+        if execution.event_count > 1:  # Most orders only rest. Their event need not be decoded.
+            fills = shapes.fills_to_json(execution.events, order_id_in(order), instrument)
+        if len(fills) == execution.event_count - 1:  # The order has done nothing but trade.
+            text = placed_text(order, time, fills if has_fills else None, instrument)
+            if text is not None:
+                return text
+        known = known_after(execution, order_of(execution))
+        return dumps(placed_document(self.call, execution, known, instrument, has_fills=has_fills))
+
+    async def answer_from_history(self, execution: Execution) -> bytes:
+        has_fills = self._answer_type == "FULL"
+        _, documents = await copied_documents(self.call, [order_of(execution)], self._instrument, has_fills=has_fills)
+        return dumps(documents[0])
+
+    @property
+    def _answer_type(self) -> str:
+        values = self.call.values
+        kind: Kind = values["type"]
+        given: str | None = values["newOrderRespType"]
+        return given or kind.answer
+
+
+@final
+class Cancellation:
+    """A cancel that was read. `name` is the client's id for it."""
+
+    def __init__(self, call: Call, command: CancelOrder, instrument: Instrument, name: str | None) -> None:
+        self.call = call
+        self.command = command
+        self._instrument = instrument
+        self._name = name
+
+    def answer(self, execution: Execution) -> bytes | None:
+        """The JSON, if the exchange has canceled the order. None if it needs `answer_from_history`."""
+        order = execution.order_bytes()
+        if entered_terms(self.call.reads.state.exchange, order_id_in(order)) is not None:
+            return None
+        return canceled_text(order, self._name, execution.timestamp, self._instrument)
+
+    async def answer_from_history(self, execution: Execution) -> bytes:
+        """The order is not plain, or its terms have changed. An order of a list is answered with the list."""
+        documents = await canceled_documents(self.call, execution, self._name)
+        return dumps(documents.write(documents.values[0]))
+
+
+Submission = Placement | Cancellation
+
+
+def read_order(call: Call, exchange: Exchange) -> Placement:
+    instrument = call.instrument_in(exchange)
+    command = new_order(call, exchange)
+    call.order_counts.add(command.account)
+    return Placement(call, command, instrument, call.is_strict)
+
+
+def read_cancel(call: Call, exchange: Exchange) -> Cancellation:
+    values = call.values
+    order_id, client_order_id = values["orderId"], values["origClientOrderId"]
+    if order_id is None and client_order_id is None:
+        raise BinanceError(MALFORMED, "orderId")
+    return cancellation_of(call, exchange, order_id, client_order_id, values["newClientOrderId"])
+
+
+def cancellation_of(
+    call: Call, exchange: Exchange, order_id: int | None, client_order_id: str | None, name: str | None
+) -> Cancellation:
+    """The cancel of an order that has both ids, if both are given. `name` is that of the cancel."""
+    instrument, signer = call.instrument_in(exchange), call.known_signer
+    # If this node does not know the order yet, the exchange decides.
+    if order_id is None:
+        account, named = signer.account, client_order_id or ""
+        # The first is quick.
+        found = exchange.registry.find(account, named) or exchange.order_by_client_id(account, named)
+        is_another = found is not None and found.symbol != instrument.symbol
+    else:
+        known = exchange.order(order_id)
+        is_another = known is not None and not is_named(known, instrument.symbol, signer.account, client_order_id)
+    if is_another:
+        raise BinanceError(NOT_CANCELED)
+    only_name = client_order_id if order_id is None else None
+    return Cancellation(call, CancelOrder(signer.account, order_id, only_name, signer.not_after), instrument, name)
+
+
+async def place(call: Call) -> Raw:
+    placement = read_order(call, call.reads.state.exchange)
+    return await answer_to(placement, await execute(call, placement.command))
+
+
+async def test(call: Call) -> Json:
+    """Checks the order, except for the balance and for whether it would run at once. It enters nothing."""
+    instrument, exchange = call.instrument(), call.reads.state.exchange
+    check_order(exchange, new_order(call, exchange), OF_MATCHING)
+    if call.values["computeCommissionRates"]:
+        return shapes.commissions_to_json(fees_of(call, instrument), "ForOrder")
+    return {}
+
+
+# --- Executions -------------------------------------------------------------------------------------------------------
+
+
+async def submit(call: Call, command: Command) -> Execution:
+    """Submits a command of the signer."""
+    if call.submit is None:
+        (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
+    else:
+        report = await call.submit(call.caller, command)
+    return execution_of(report)
+
+
+async def execute(call: Call, command: Command) -> Execution:
+    """As `submit`. Raises for what the exchange refuses."""
+    execution = await submit(call, command)
+    if not execution.accepted:
+        raise BinanceError(refusal_in(execution))
+    return execution
+
+
+async def answer_to(submission: Submission, execution: Execution) -> Raw:
+    text = submission.answer(execution)
+    if text is None:
+        text = await submission.answer_from_history(execution)
+    return _Raw(text)
+
+
+def execution_of(report: Report) -> Execution:
+    execution = report.execution
+    if execution is None:
+        raise OutcomeUnknownError("the command was not executed in time, but it still may be")
+    return execution
+
+
+def refusal_in(execution: Execution) -> Fault:
+    rejection = execution.events[-1]
+    assert isinstance(rejection, Rejection), "a refused command ends in a refusal"
+    return fault_of_refusal(rejection.reason, rejection.detail, rejection.command)
+
+
+def order_of(execution: Execution) -> OrderState:
+    order = execution.order
+    assert order is not None, "an order was entered, changed or canceled"
+    return order

@@ -1,0 +1,179 @@
+"""Handlers of the requests that sum up the recent trades of instruments: tickers and the average price.
+
+Every window begins with a whole minute, since it is made of candles. The streams of these figures use the sources here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from raftbook.formats.json import Json, decimal_text
+from raftbook.formats.json.numbers import average_price
+from raftbook.market_data.candles import CANDLE_INTERVALS, HOUR_NS, MINUTE_NS, Candle, interval_in
+from raftbook.records.history.questions import FindWindows, Windows
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, Parameter
+from raftbook.serving.doors.binance.common.errors import MALFORMED, TOO_MANY_SYMBOLS, BinanceError
+from raftbook.serving.doors.binance.common.market_shapes import change_to_json, flat_candle, window_to_json
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.serving.doors.binance.handlers.market import Write, best_prices, named_instruments, of_each
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import DAY_NS
+
+AVERAGE_MINUTES: Final = 5
+MOST_SYMBOLS: Final = 100
+"""Of a request that must name them."""
+
+_MINUTE: Final = CANDLE_INTERVALS["1m"]
+_WINDOW: Final = re.compile(r"([1-9][0-9]?)([mhd])", re.ASCII)
+_UNITS: Final = {"m": (MINUTE_NS, 59), "h": (HOUR_NS, 23), "d": (DAY_NS, 7)}
+"""The length of each, and how many of it a window can have."""
+
+Source = Callable[[Reads, Sequence[Instrument], int], Awaitable[Write]]
+"""Finds the figures of these instruments at this log time, which is now. Equal sources find the same."""
+
+
+def read_window(text: str) -> int:
+    """Its length in ns."""
+    found = _WINDOW.fullmatch(text)
+    if found is None or int(found[1]) > _UNITS[found[2]][1]:
+        raise ValueError(text)
+    return int(found[1]) * _UNITS[found[2]][0]
+
+
+WINDOW_SIZE: Final = Parameter(read_window, DAY_NS)
+
+
+# --- Sources ----------------------------------------------------------------------------------------------------------
+
+
+class _Window(NamedTuple):
+    """Without trades, `candle` is flat at the last price. `price_before` is 0 if there is none."""
+
+    candle: Candle
+    price_before: int
+
+
+async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int) -> Callable[[Instrument], _Window]:
+    """`times` are those of FindWindows."""
+    question = FindWindows(tuple(instrument.symbol for instrument in instruments), *times)
+    windows = (await reads.history.ask(question, Windows, timeout_s=TIMEOUT_S)).windows
+
+    def window_of(instrument: Instrument) -> _Window:
+        candle, before = windows[instrument.symbol]
+        last_price = reads.state.exchange.books[instrument.symbol].last_price or 0
+        return _Window(candle or flat_candle(question.from_time, last_price), 0 if before is None else before.close)
+
+    return window_of
+
+
+@dataclass(frozen=True)
+class LastDay:
+    """The 24 hours that end with the present minute."""
+
+    is_full: bool = True
+
+    async def __call__(self, reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
+        window_of = await _windows(reads, instruments, _MINUTE.end_of(now) - DAY_NS)
+
+        def write(instrument: Instrument) -> Json:
+            candle, price_before = window_of(instrument)
+            document = window_to_json(candle, now, instrument)
+            if self.is_full:
+                document |= change_to_json(candle, instrument)
+                document["prevClosePrice"] = decimal_text(price_before, instrument.price_decimals)
+                document["lastQty"] = decimal_text(candle.last_quantity, instrument.quantity_decimals)
+                document |= best_prices(reads, instrument)
+            return document
+
+        return write
+
+
+@dataclass(frozen=True)
+class Rolling:
+    """A window of at least this length, up to now."""
+
+    length: int
+    is_full: bool = True
+
+    async def __call__(self, reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
+        window_of = await _windows(reads, instruments, _MINUTE.start_of(now - self.length))
+        return _ticker_writer(window_of, now, is_full=self.is_full)
+
+
+@dataclass(frozen=True)
+class _TradingDay:
+    zone_ns: int
+    is_full: bool
+
+    async def __call__(self, reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
+        day = interval_in("1d", self.zone_ns)
+        window_of = await _windows(reads, instruments, day.start_of(now), day.end_of(now))
+        return _ticker_writer(window_of, day.end_of(now) - 1, is_full=self.is_full)
+
+
+def _ticker_writer(window_of: Callable[[Instrument], _Window], close_time: int, *, is_full: bool) -> Write:
+    def write(instrument: Instrument) -> Json:
+        candle = window_of(instrument).candle
+        return window_to_json(candle, close_time, instrument) | (change_to_json(candle, instrument) if is_full else {})
+
+    return write
+
+
+async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
+    """The average price of the minutes up to the present one, or the last price if nobody traded in them."""
+    window_of = await _windows(reads, instruments, _MINUTE.end_of(now) - AVERAGE_MINUTES * MINUTE_NS)
+
+    def write(instrument: Instrument) -> Json:
+        candle, prices = window_of(instrument).candle, instrument.price_decimals
+        if candle.volume:
+            price = average_price(candle.notional, candle.volume, prices)
+        else:
+            price = decimal_text(candle.close, prices)
+        latest = reads.state.recent_trades(instrument.symbol, limit=1)
+        closed_at = latest[0].timestamp // MILLISECOND_NS if latest else 0
+        return {"mins": AVERAGE_MINUTES, "price": price, "closeTime": closed_at}
+
+    return write
+
+
+# --- Handlers ---------------------------------------------------------------------------------------------------------
+
+
+async def last_day(call: Call) -> Json | Items:
+    return await _answer(call, LastDay(_is_full(call)))
+
+
+async def rolling(call: Call) -> Json | Items:
+    _check_symbols(call)
+    return await _answer(call, Rolling(call.values["windowSize"], _is_full(call)))
+
+
+async def trading_day(call: Call) -> Json | Items:
+    _check_symbols(call)
+    return await _answer(call, _TradingDay(call.values["timeZone"], _is_full(call)))
+
+
+async def average(call: Call) -> Json | Items:
+    return await _answer(call, averages)
+
+
+async def _answer(call: Call, source: Source) -> Json | Items:
+    instruments = named_instruments(call)
+    return of_each(call, instruments, await source(call.reads, instruments, call.reads.log_time_now))
+
+
+def _is_full(call: Call) -> bool:
+    return bool(call.values["type"] != "MINI")
+
+
+def _check_symbols(call: Call) -> None:
+    symbols = call.values["symbols"]
+    if symbols is None and call.values["symbol"] is None:
+        raise BinanceError(MALFORMED, "symbol")
+    if symbols is not None and len(symbols) > MOST_SYMBOLS:
+        raise BinanceError(TOO_MANY_SYMBOLS._replace(msg=TOO_MANY_SYMBOLS.msg.format(MOST_SYMBOLS, len(symbols))))

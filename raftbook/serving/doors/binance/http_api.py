@@ -1,0 +1,120 @@
+"""Requests over HTTP.
+
+Their parameters come from the query and from a form in the body. Many clients name another type than that of a form, or
+name one without a body, so the type is not read.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+from urllib.parse import unquote_plus
+
+from starlette.requests import ClientDisconnect
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+from raftbook.formats.json import dumps
+from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.errors import NO_SBE, REPEATED, UNSUPPORTED, BinanceError, fault_of
+from raftbook.serving.doors.binance.common.time_unit import in_microseconds, wants_microseconds
+from raftbook.serving.doors.binance.handlers.requests import REQUESTS
+from raftbook.serving.doors.callers import caller_of, keep_caller
+from raftbook.serving.server.formats.bodies import has_body, read_body
+from raftbook.serving.server.formats.headers import header_of, list_header_of
+from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.server.formats.problems import STALE_HEADER
+from raftbook.serving.server.formats.responses import response_of
+from raftbook.vocabulary.types import Role
+
+_USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
+_USED_IN_SECOND: Final = "X-MBX-USED-WEIGHT-1S"
+_ORDER_COUNT: Final = "X-MBX-ORDER-COUNT-10S"
+_KEY: Final = b"x-mbx-apikey"
+_TIME_UNIT: Final = b"x-mbx-time-unit"
+
+
+class HttpApi:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._requests = {(request.method, request.path): request for request in REQUESTS}
+        self.routes = {
+            place: Route(request.path, request.handle, methods=[request.method])
+            for place, request in self._requests.items()
+        }
+        """For metrics and logs, which know a request by its route."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        caller = caller_of(scope)
+        headers = {_USED_WEIGHT: str(self._backend.weights.add(caller.address))}
+        if caller.rules.of_addresses.is_set:
+            headers[_USED_IN_SECOND] = str(caller.rules.of_addresses.used(caller.address))
+        if (stale_since := self._backend.reads.stale_since) is not None:
+            headers[STALE_HEADER] = str(stale_since)
+        has_microseconds = False
+        try:
+            has_microseconds = wants_microseconds(header_of(scope, _TIME_UNIT))
+            answer = await self._answer(scope, receive, headers, has_microseconds)
+            response = response_of(answer, 200, JSON, headers)
+        except ClientDisconnect:
+            return  # Nothing was done, and nobody reads an answer.
+        except Exception as error:  # noqa: BLE001 (told by `refusal`)
+            response = refusal(error, headers, has_microseconds=has_microseconds)
+        await response(scope, receive, send)
+
+    async def _answer(
+        self, scope: Scope, receive: Receive, headers: dict[str, str], has_microseconds: bool
+    ) -> list[bytes]:
+        place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
+        request = self._requests.get(place)
+        if request is None:
+            raise BinanceError(UNSUPPORTED)
+        scope["route"] = self.routes[place]
+        accepted = list_header_of(scope, b"accept")
+        if "application/sbe" in accepted and JSON not in accepted:
+            raise BinanceError(NO_SBE)
+        body = b""
+        if has_body(scope):
+            body = await read_body(scope, receive, self._backend.desk.limits.max_body_bytes)
+        query = scope["query_string"]
+        given = fields_of(body) | fields_of(query)
+        caller, signer = caller_of(scope), None
+        if request.role is not None:
+            key = header_of(scope, _KEY) or ""
+            signed = signed_part(query) + signed_part(body)
+            signature, now = given.get("signature", ""), self._backend.reads.log_time_now
+            signer = self._backend.keys.signer(caller, key, signed, signature, given, request.role, now)
+            keep_caller(scope, caller)
+        answer = await self._backend.answer(request, given, caller, signer, has_microseconds=has_microseconds)
+        if signer is not None and request.role is Role.TRADE:
+            headers[_ORDER_COUNT] = str(self._backend.order_counts.of(signer.account))
+        return answer
+
+
+def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_microseconds: bool = False) -> Response:
+    """What a client is told of a failure."""
+    fault = fault_of(error)
+    headers = dict(headers or {})
+    if fault.retry_after_s is not None:
+        headers["Retry-After"] = str(max(1, math.ceil(fault.retry_after_s)))
+    document = in_microseconds(fault.to_json()) if has_microseconds else fault.to_json()
+    return Response(dumps(document), status_code=fault.status, media_type=JSON, headers=headers)
+
+
+def signed_part(form: bytes) -> bytes:
+    """What a signature covers of a query or a body: all that was sent, as it was sent, but the signature."""
+    return b"&".join([pair for pair in form.split(b"&") if not pair.startswith(b"signature=")])
+
+
+def fields_of(form: bytes) -> dict[str, str]:
+    """The fields of a query, or of a form in a body."""
+    fields: dict[str, str] = {}
+    for pair in form.decode(errors="replace").split("&"):
+        if not pair:
+            continue
+        name, _, value = pair.partition("=")
+        if name in fields:
+            raise BinanceError(REPEATED)
+        fields[name] = unquote_plus(value) if "%" in value or "+" in value else value
+    return fields

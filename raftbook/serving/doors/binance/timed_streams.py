@@ -1,0 +1,247 @@
+"""The market streams whose events are made each second: tickers, prices and candles."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import islice
+from typing import Final, NamedTuple
+
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.formats.json import Json
+from raftbook.market_data.candles import Candle, joined
+from raftbook.market_data.minutes import candle_of
+from raftbook.records.feed import Feed
+from raftbook.records.history.items import trade_id_of
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.doors.binance.common.calls import is_listed
+from raftbook.serving.doors.binance.common.market_shapes import kline_of
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.serving.doors.binance.handlers.klines import Chart, every_candle
+from raftbook.serving.doors.binance.handlers.market import Write, reference_of
+from raftbook.serving.doors.binance.handlers.tickers import LastDay, Rolling, Source, averages, read_window
+from raftbook.serving.doors.binance.market_streams import NOTHING, Stream
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.records import Instrument
+
+_AT_ONCE: Final = 64
+"""How many tickers are written in one turn of the loop."""
+
+
+class Timed(Stream):
+    """See `refresh`. A position is the number of events before it."""
+
+    KEPT = 1
+    """How many of the latest events are kept for readers who have not been told yet."""
+
+    _latest: Sequence[object] = ()
+    _count = 0
+
+    def head(self, _: Feed) -> int:
+        return self._count
+
+    def _events_after(self, _: Feed, position: int) -> Sequence[object]:
+        return self._latest[-1 if position == NOTHING else position - self._count :]
+
+    def tell(self, events: list[object]) -> None:
+        self._latest = [*self._latest, *events][-self.KEPT :]
+        self._count += len(events)
+
+
+# --- Summaries --------------------------------------------------------------------------------------------------------
+
+
+class Summary(NamedTuple):
+    """A stream that tells what a request would answer. `event` gets that answer, the symbol and the time in ms."""
+
+    source: Source
+    event: Callable[[Json, str, int], Json]
+
+
+_MINI_TICKER: Final = {
+    "c": "lastPrice",
+    "o": "openPrice",
+    "h": "highPrice",
+    "l": "lowPrice",
+    "v": "volume",
+    "q": "quoteVolume",
+}
+_ROLLING_TICKER: Final = _MINI_TICKER | {
+    "p": "priceChange",
+    "P": "priceChangePercent",
+    "w": "weightedAvgPrice",
+    "O": "openTime",
+    "C": "closeTime",
+    "F": "firstId",
+    "L": "lastId",
+    "n": "count",
+}
+_TICKER: Final = _ROLLING_TICKER | {
+    "x": "prevClosePrice",
+    "Q": "lastQty",
+    "b": "bidPrice",
+    "B": "bidQty",
+    "a": "askPrice",
+    "A": "askQty",
+}
+"""Fields of the events, and what they are called in the answers to requests."""
+_TIMES: Final = dict.fromkeys("EOC")
+"""A ticker has not changed if only these fields have."""
+
+
+def _ticker(source: Source, kind: str, fields: Mapping[str, str]) -> Summary:
+    def event(ticker: Json, symbol: str, time: int) -> Json:
+        return {"e": kind, "E": time, "s": symbol, **{name: ticker[long_name] for name, long_name in fields.items()}}
+
+    return Summary(source, event)
+
+
+def _average(average: Json, symbol: str, time: int) -> Json:
+    fields = {"i": f"{average['mins']}m", "w": average["price"], "T": average["closeTime"]}
+    return {"e": "avgPrice", "E": time, "s": symbol, **fields}
+
+
+async def _references(reads: Reads, _: Sequence[Instrument], now: int) -> Write:
+    return lambda instrument: reference_of(reads, instrument, now)
+
+
+def _reference(reference: Json, symbol: str, time: int) -> Json:
+    return {"e": "referencePrice", "s": symbol, "r": reference["referencePrice"], "t": time}
+
+
+SUMMARIES: Final[Mapping[str, Summary]] = {
+    "referencePrice": Summary(_references, _reference),  # It comes first, since it needs no history.
+    "avgPrice": Summary(averages, _average),
+    "ticker": _ticker(LastDay(), "24hrTicker", _TICKER),
+    "miniTicker": _ticker(LastDay(), "24hrMiniTicker", _MINI_TICKER),
+    **{
+        f"ticker_{window}": _ticker(Rolling(read_window(window)), f"{window}Ticker", _ROLLING_TICKER)
+        for window in ("1h", "4h", "1d")
+    },
+}
+
+
+class Summaries(Timed):
+    """Of one symbol."""
+
+    def __init__(self, summary: Summary, reads: Reads, name: str, symbol: str = "") -> None:
+        super().__init__(reads, name, symbol)
+        self.summary = summary
+
+    def take(self, answers: Mapping[str, Json], time: int) -> None:
+        """`answers` are those of its source, by symbol."""
+        if self.symbol in answers:
+            self.tell([self.summary.event(answers[self.symbol], self.symbol, time)])
+
+
+class AllSummaries(Summaries):
+    """The tickers that have changed, in an array. New readers get all."""
+
+    _all: Mapping[str, Json] = {}
+
+    def take(self, answers: Mapping[str, Json], time: int) -> None:
+        before = self._all
+        self._all = {symbol: self.summary.event(answer, symbol, time) for symbol, answer in answers.items()}
+        changed = [one for symbol, one in self._all.items() if one | _TIMES != before.get(symbol, {}) | _TIMES]
+        if changed:
+            self.tell([changed])
+
+    def _events_after(self, feed: Feed, position: int) -> Sequence[object]:
+        if position == NOTHING:
+            return [[*self._all.values()]] if self._all else []
+        return super()._events_after(feed, position)
+
+
+async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDesk) -> None:
+    """These streams have this source. It is asked once for all."""
+    known, now = desk.reads.state.exchange.instruments, desk.reads.log_time_now
+    symbols = {stream.symbol for stream in streams}
+    wanted = [one for one in known.values() if ("" in symbols or one.symbol in symbols) and is_listed(one)]
+    write = await source(desk.reads, wanted, now)
+    answers: dict[str, Json] = {}
+    for instrument in wanted:
+        answers[instrument.symbol] = write(instrument)
+        if len(answers) % _AT_ONCE == 0:
+            await desk.slices.turn()
+    for stream in streams:
+        stream.take(answers, now // MILLISECOND_NS)
+
+
+# --- Candles ----------------------------------------------------------------------------------------------------------
+
+
+class Klines(Timed):
+    """The present candle, if somebody has traded, and every candle once more when its interval has ended.
+
+    The history is asked at the beginning. Then the trades that the book keeps are added.
+    """
+
+    KEPT = 32
+    SETTLED_NS: Final = 2_000_000_000
+    """So long after an interval, all its trades are known, unless a later entry shows it before."""
+
+    def __init__(self, interval: str, zone_ns: int, reads: Reads, name: str, symbol: str) -> None:
+        super().__init__(reads, name, symbol)
+        self._chart = Chart(symbol, interval, zone_ns)
+        self._interval = self._chart.interval
+        self._start = self._interval.start_of(reads.log_time_now)
+        """Of the first candle that has not been told as closed."""
+        self._candles: list[Candle] = []
+        """Those with trades from there on, and the last one before."""
+        self._last_id = 0
+        """Of the last trade in them. 0 if the history must be asked."""
+
+    async def refresh(self) -> None:
+        exchange, now = self._reads.state.exchange, self._reads.log_time_now
+        trades = exchange.books[self.symbol].trades[-TRADES_KEPT:] if self.symbol in exchange.books else []
+        settled = max(exchange.time, now - self.SETTLED_NS)
+        if (step := exchange.timetable.steps.get(self.symbol)) is not None:
+            settled = min(settled, step.time)  # Its trades get its time, however late their entry comes.
+        place = bisect_right(trades, self._last_id, key=trade_id_of)
+        if place == len(trades) and (not trades or self._interval.end_of(self._start) > settled):
+            return
+        if place:
+            for trade in map(decode_trade, trades[place:]):
+                self._add(trade)
+            self._last_id = max(self._last_id, trade_id_of(trades[-1]))
+        else:
+            self._candles = await self._chart.traded(self._reads, self._start, now, self.KEPT)
+            # The history may know later trades than these. If the answer is full, it may lack some of them.
+            last_id = max([trade_id_of(trades[-1]), *(candle.last_trade_id for candle in self._candles)])
+            self._last_id = last_id if len(self._candles) < self.KEPT else 0
+        events: list[object] = []
+        for candle in islice(every_candle(self._candles, self._interval, self._start, now), self.KEPT):
+            is_closed = self._interval.end_of(candle.start) <= settled
+            events.append(self._candle_to_json(candle, is_closed=is_closed))
+            if not is_closed:
+                break
+            self._start = self._interval.end_of(candle.start)
+        del self._candles[: max(0, sum(candle.start < self._start for candle in self._candles) - 1)]
+        self.tell(events)
+
+    def _add(self, trade: Trade) -> None:
+        candle = candle_of(trade, self._interval.start_of(trade.timestamp))
+        if self._candles and self._candles[-1].start == candle.start:
+            self._candles[-1] = joined(self._candles[-1], candle)
+        else:
+            self._candles.append(candle)
+
+    def _candle_to_json(self, candle: Candle, *, is_closed: bool) -> Json:
+        instrument = self._reads.state.exchange.instruments[self.symbol]
+        fields: Json = dict(zip("tohlcvTqnVQB", kline_of(candle, self._interval, instrument), strict=True))
+        fields |= {"f": candle.first_trade_id or -1, "L": candle.last_trade_id or -1}
+        fields |= {"s": self.symbol, "i": self._chart.name, "x": is_closed}
+        return {**self._event("kline"), "k": fields}
+
+
+async def refresh(streams: Collection[Timed], desk: NodeDesk) -> None:
+    """Makes the next events. Raises NotReadyError if the history does not know yet what has happened."""
+    summaries = [stream for stream in streams if isinstance(stream, Summaries)]
+    for source in dict.fromkeys(summary.source for summary in SUMMARIES.values()):
+        if sharing := [stream for stream in summaries if stream.summary.source == source]:
+            await _summarize(source, sharing, desk)
+    for stream in streams:
+        if isinstance(stream, Klines):
+            await stream.refresh()

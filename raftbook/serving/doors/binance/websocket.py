@@ -1,0 +1,110 @@
+"""Connections on which clients send JSON messages: requests to /ws-api, and subscriptions to market streams."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import Annotated, Final, NamedTuple
+from urllib.parse import unquote
+
+import msgspec
+from msgspec import Meta, Raw, Struct
+from starlette.types import Scope
+
+from raftbook.formats.json import Json
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.desk import Client, Place, SubscriptionOptions
+from raftbook.serving.desk.feeds.delivery import MessageChannel
+from raftbook.serving.desk.node_desk import NodeVisit
+from raftbook.serving.desk.request import Request
+from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
+from raftbook.serving.doors.binance.common.time_unit import channel_in_microseconds, in_microseconds, wants_microseconds
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.session import Session
+from raftbook.serving.server.conversation import Socket
+
+MessageId = Annotated[str, Meta(max_length=64)] | int | None
+
+
+class Message(Struct, frozen=True):
+    """What a client sends. Its `id` goes back as it came."""
+
+    method: str
+    id: MessageId = None
+    params: Raw = Raw(b"null")
+
+
+_decode: Final = msgspec.json.Decoder(Message).decode
+
+
+class Options(NamedTuple):
+    """What the query of a connection's address says."""
+
+    streams: list[str]
+    has_microseconds: bool
+    shows_limits: bool
+
+
+def options_of(scope: Scope) -> Options:
+    """Raises BinanceError. A plus stays as it is, since the names of some streams have one."""
+    streams: list[str] = []
+    given: dict[str, str] = {}
+    for pair in scope["query_string"].decode("latin-1").split("&"):
+        name, _, value = map(unquote, pair.partition("="))
+        if name == "streams":
+            streams += value.split("/")
+        elif given.setdefault(name, value) != value:
+            raise BinanceError(REPEATED)
+    if given.get("responseFormat", "json").lower() != "json":
+        raise BinanceError(NO_SBE)
+    shows_limits = given.get("returnRateLimits", "true").lower()
+    if shows_limits not in ("true", "false"):
+        raise BinanceError(MALFORMED, "returnRateLimits")
+    return Options(streams, wants_microseconds(given.get("timeUnit")), shows_limits == "true")
+
+
+class MessageSession(Session):
+    """One connection, on which every message is a request. Clients of this API know no message about stale prices.
+
+    Events go out by `_say` and `_follow`, which give their times the unit of the connection.
+    """
+
+    _visit: NodeVisit
+
+    def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
+        super().__init__(backend.desk, socket)
+        self._backend = backend
+        self._has_microseconds = options.has_microseconds
+        self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet, self._answer_commands))
+
+    def leave(self) -> None:
+        self._say(self._farewell())
+
+    def _say(self, message: Json) -> None:
+        self._outlet.say(in_microseconds(message) if self._has_microseconds else message)
+
+    def _follow(self, place: Place, channel: MessageChannel, options: SubscriptionOptions) -> None:
+        self._visit.follow(place, channel_in_microseconds(channel) if self._has_microseconds else channel, options)
+
+    def _answer_commands(self, requests: Sequence[Request]) -> None:
+        """Only a session that enters commands gets answers."""
+
+    def _admit(self) -> Caller:
+        """Each message is a request of its own, which may have a key of its own."""
+        return self._backend.desk.admit(self._visit.caller.address)
+
+    @abstractmethod
+    def _refuse_malformed(self, error: Exception) -> None:
+        """Answer a malformed message. ValidationError means that it is JSON, but not a request."""
+
+    def _read(self, data: bytes) -> Message | None:
+        """None if it is malformed, which the client is told."""
+        try:
+            message = _decode(data)
+        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            self._refuse_malformed(error)
+            self._count_malformed()
+            return None
+        self._malformed_in_a_row = 0
+        return message

@@ -1,0 +1,252 @@
+"""Requests over the WebSocket /ws-api/v3: the same as over HTTP, many at a time.
+
+A connection can log on with a key, so that later requests need none, and subscribe to the events of accounts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Final, NamedTuple, cast
+from weakref import WeakSet
+
+from starlette.types import Scope
+
+from raftbook.errors import ProblemError
+from raftbook.formats.json import Json
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.desk import SubscriptionOptions
+from raftbook.serving.desk.entry import awaited
+from raftbook.serving.desk.feeds.outlet import FELL_BEHIND
+from raftbook.serving.desk.request import Request
+from raftbook.serving.doors.binance.account_events import AccountEvents
+from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
+from raftbook.serving.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError
+from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
+from raftbook.serving.doors.binance.websocket import Message, MessageSession, Options
+from raftbook.serving.doors.binance.ws_requests import (
+    REQUESTS_BY_NAME,
+    LongResult,
+    OpenRequests,
+    method_of,
+    shows_limits_in,
+    texts_of,
+)
+from raftbook.serving.server.conversation import Socket
+from raftbook.serving.server.formats.frames import Encoding
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.types import Role
+
+PATH: Final = "/ws-api/v3"
+
+
+class _Listening(NamedTuple):
+    """A subscription to the events of an account. With `is_by_logon`, it ends when the client logs out."""
+
+    events: AccountEvents
+    signer: Signer
+    is_by_logon: bool
+
+
+class ApiSession(MessageSession):
+    def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
+        super().__init__(backend, scope, options, socket)
+        self._requests = OpenRequests(backend, self._outlet, self._visit.caller, options)
+        self._connected_since = self._time
+        self._authorized_since: int | None = None
+        self._listening: dict[int, _Listening] = {}
+        self._subscription_count = 0
+        self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
+        """The tasks that change nothing. They end with the connection, and so do their searches."""
+        self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
+        """The tasks that need the visit for their reports. A second command may depend on the first."""
+        if backend.desk.keys is not None:
+            backend.desk.keys.watch(self)
+
+    @property
+    def _time(self) -> int:
+        """In ms."""
+        return self._backend.reads.log_time_now // MILLISECOND_NS
+
+    @property
+    def is_busy(self) -> bool:
+        return self._requests.count > 0
+
+    async def closed(self) -> None:
+        self._listening.clear()
+        for task in self._reading:
+            task.cancel()
+        if submitting := [task for task in self._submitting if not task.done()]:
+            await asyncio.wait(submitting)
+        await super().closed()
+
+    # Requests.
+
+    def take(self, messages: Sequence[bytes], is_text: bool) -> int:
+        """Orders in a row go to the desk together."""
+        taken = super().take(messages, is_text)
+        self._enter_orders()
+        return taken
+
+    def _take(self, data: bytes, _: Encoding, /) -> None:
+        """Requests begin in their order, and none waits for the answer to another."""
+        message = self._read(data)
+        if message is not None and not self._requests.take_at_once(message):
+            self._enter_orders()
+            self._requests.begin_later(self._answer(message))
+
+    def _enter_orders(self) -> None:
+        if orders := self._requests.take_orders():
+            self._visit.enter(orders)
+
+    def _answer_commands(self, requests: Sequence[Request]) -> None:
+        self._requests.answer_orders(requests)
+
+    async def _answer(self, message: Message) -> None:
+        requests = self._requests
+        requests.has_begun()
+        message_id, method, shows_limits = message.id, method_of(message), None
+        try:
+            caller = self._admit()
+            given = texts_of(message.params)
+            del message  # It may be long, and the answer may take seconds.
+            shows_limits = shows_limits_in(given)
+            result = await self._carry_out(caller, method, given)
+        except Exception as error:  # noqa: BLE001 (told by `refuse`)
+            requests.refuse(message_id, error, shows_limits)
+        else:
+            requests.say(message_id, result, shows_limits)
+
+    async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> object:
+        request, own = REQUESTS_BY_NAME.get(method), _OWN_REQUESTS.get(method)
+        known = request or own
+        if known is None:
+            raise BinanceError(UNSUPPORTED)
+        signer = self._requests.signer(caller, given, known.role, self._backend.reads.log_time_now)
+        if request is not None:
+            if request.method == "GET":
+                self._reading.add(cast("asyncio.Task[object]", asyncio.current_task()))
+            pieces = await self._backend.answer(
+                request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
+            )
+            return pieces[0] if len(pieces) == 1 else LongResult(pieces)
+        assert own is not None
+        if not given.keys() <= {own.parameter}:
+            raise BinanceError(UNREAD)
+        return await own.handle(self, signer, given.get(own.parameter))
+
+    async def _submit(self, caller: Caller, command: Command) -> Report:
+        if not self._socket.is_open:
+            return (await self._backend.desk.submit(caller, [command], TIMEOUT_S))[0]
+        self._submitting.add(cast("asyncio.Task[object]", asyncio.current_task()))
+        return await awaited(self._visit.enter, caller, command, TIMEOUT_S)
+
+    def _refuse_malformed(self, _: Exception) -> None:
+        self._requests.refuse(None, BinanceError(MALFORMED, "method"), None)
+
+    def _farewell(self) -> Json:
+        return {"event": {"e": "serverShutdown", "E": self._time}}
+
+    # The session.
+
+    async def log_on(self, signer: Signer | None, _: str | None) -> Json:
+        """Later requests need neither a key nor a signature."""
+        assert signer is not None
+        record = signer.caller.record
+        self._requests.key = signer.account if record is None else record.key_id
+        self._authorized_since = self._time
+        return await self.status()
+
+    async def log_out(self, *_: object) -> Json:
+        self._requests.key = self._authorized_since = None
+        for subscription_id in [number for number, one in self._listening.items() if one.is_by_logon]:
+            self._stop(subscription_id)
+        return await self.status()
+
+    async def status(self, *_: object) -> Json:
+        return {
+            "apiKey": self._requests.key,
+            "authorizedSince": self._authorized_since,
+            "connectedSince": self._connected_since,
+            "returnRateLimits": self._requests.shows_limits,
+            "serverTime": self._time,
+            "userDataStream": bool(self._listening),
+        }
+
+    # Events of accounts.
+
+    async def subscriptions(self, *_: object) -> list[Json]:
+        return [{"subscriptionId": subscription_id} for subscription_id in self._listening]
+
+    async def subscribe(self, signer: Signer | None, _: str | None, *, is_by_logon: bool = False) -> Json:
+        """An account has one subscription. Its first event comes after this answer."""
+        assert signer is not None
+        reads, socket = self._backend.reads, self._socket
+        for subscription_id, known in self._listening.items():
+            if known.events.account == signer.account:
+                return {"subscriptionId": subscription_id}
+        self._visit.check_room(len(self._listening))
+
+        def start_again(*_: object) -> None:
+            """The client has missed something."""
+            socket.end(FELL_BEHIND, "you have missed events; reconnect, and ask for your orders")
+
+        subscription_id = self._subscription_count
+        self._subscription_count += 1
+        events = AccountEvents(signer.account, subscription_id, start_again)
+        self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
+        index = await events.begin(reads, self._backend.desk.slices, self._visit.caller.name)
+
+        def begin() -> None:
+            if subscription_id not in self._listening or not socket.is_open:
+                return  # It has ended meanwhile.
+            self._follow(events.key, events, SubscriptionOptions(Encoding.JSON, index, 0.0, start_again))
+
+        asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
+        return {"subscriptionId": subscription_id}
+
+    async def unsubscribe(self, _: Signer | None, subscription_id: str | None) -> Json:
+        """From this subscription, or from all."""
+        try:
+            ended = [*self._listening] if subscription_id is None else [NUMBER.read(subscription_id)]
+        except ValueError:
+            raise BinanceError(MALFORMED, "subscriptionId") from None
+        for number in ended:
+            self._stop(number)
+        return {}
+
+    def _stop(self, subscription_id: int) -> None:
+        listening = self._listening.pop(subscription_id, None)
+        if listening is None:
+            return
+        self._visit.unsubscribe(listening.events.key)
+        self._say(listening.events.terminated(self._backend.reads.log_time_now))
+
+    def end_if_revoked(self) -> None:
+        for subscription_id, listening in [*self._listening.items()]:
+            try:
+                listening.signer.caller.check_current()
+            except ProblemError:
+                self._stop(subscription_id)
+
+
+class _OwnRequest(NamedTuple):
+    """One that is about the connection. `parameter` is the name of the only one that it has, if any."""
+
+    handle: Callable[[ApiSession, Signer | None, str | None], Awaitable[object]]
+    role: Role | None = None
+    parameter: str = ""
+
+
+_OWN_REQUESTS: Final[Mapping[str, _OwnRequest]] = {
+    "session.logon": _OwnRequest(ApiSession.log_on, Role.READ),
+    "session.status": _OwnRequest(ApiSession.status),
+    "session.logout": _OwnRequest(ApiSession.log_out),
+    "session.subscriptions": _OwnRequest(ApiSession.subscriptions),
+    "userDataStream.subscribe": _OwnRequest(partial(ApiSession.subscribe, is_by_logon=True), Role.READ),
+    "userDataStream.subscribe.signature": _OwnRequest(ApiSession.subscribe, Role.READ),
+    "userDataStream.unsubscribe": _OwnRequest(ApiSession.unsubscribe, parameter="subscriptionId"),
+}

@@ -1,0 +1,387 @@
+"""Makes the ExecutionReports of orders from their bytes, in one pass. Nearly all messages are these.
+
+The engine has written the bytes (vocabulary/events.py: SessionReport, OrderState and Fill). The tags stand in the
+formats as numbers, since compiled code then joins the pieces in one step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, final
+
+from msgspec.structs import replace
+from mypy_extensions import i64
+
+from raftbook.formats.fix.echoes import Routes, amount_in
+from raftbook.formats.json.numbers import average_price, decimal_text, price_text
+from raftbook.formats.json.pieces import NO_PIECE, Piece
+from raftbook.serving.doors.fix.protocol import orders, tags
+from raftbook.serving.doors.fix.protocol.codec import Field, digits_of, encoded, time_text, written
+from raftbook.vocabulary import codes
+from raftbook.vocabulary.event_bytes import (
+    FIELD_SIZES,
+    NIL,
+    SHORT_ARRAY,
+    TRUE,
+    after_fields,
+    array_head,
+    decode_order,
+    decode_plain,
+    decode_report,
+    encode_plain,
+    integer_at,
+    text_at,
+)
+from raftbook.vocabulary.events import OrderState, SessionReport
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import PERCENT_DECIMALS, OrderStatus, OrderType, Reason, Side, Trigger
+
+STATUS_EXEC_ID: Final = "0"
+OTHER: Final = 99
+"""A value of every tag that gives a reason."""
+
+# The values of ExecType (150) and OrdStatus (39).
+REJECTED: Final = "8"
+STATUS: Final = "I"
+_NEW: Final = b"0"
+_PARTLY_FILLED: Final = b"1"
+_REPLACED: Final = b"5"
+_RESTATED: Final = b"D"
+_TRADE: Final = b"F"
+_ENDS: Final = {codes.FILLED: b"2", codes.CANCELED: b"4", codes.EXPIRED: b"C", codes.REJECTED: REJECTED.encode()}
+
+_PARTIAL_DECLINE: Final = 5
+"""A value of ExecRestatementReason (378)."""
+_MARKET_IF_TOUCHED: Final = "J"
+"""The OrdType (40) of a stop that takes a profit."""
+_ABSOLUTE: Final = 3
+"""A value of CommType (13)."""
+# The values of LastLiquidityInd (851).
+_MAKER: Final = b"1"
+_TAKER: Final = b"2"
+
+SIDE_VALUES: Final[dict[int, str]] = {side: value for value, side in orders.SIDES.items()}
+_ORDER_TYPES: Final[dict[int, str]] = {order_type: value for value, order_type in orders.ORDER_TYPES.items()}
+_TIMES_IN_FORCE: Final[dict[int, str]] = {meaning: value for value, meaning in orders.TIMES_IN_FORCE.items()}
+_NOT_WORKING: Final = encoded(written([(tags.WORKING_INDICATOR, "N")]))
+_SELF_TRADE: Final = Reason.SELF_TRADE.value.encode()
+REPLACED_TO_ZERO: Final = Reason.REPLACED_TO_ZERO.value.encode()
+
+_WITH_FILL: Final[i64] = SHORT_ARRAY + SessionReport.__struct_fields__.index("fill") + 1
+"""The first byte of a report that ends with its fill."""
+_FIELDS_BEFORE_TAIL: Final[i64] = OrderState.__struct_fields__.index("list_id")
+_WORDS: Final = 4
+"""The fields from `side` to `post_only`. Each has one byte."""
+_MOST_KINDS: Final = 256
+_MOST_NUMBERS: Final = 1_024
+_MOST_TERMS: Final = 10_000
+
+
+@final
+class _Numbers:
+    """The texts of prices and quantities, for all instruments with the decimals and the floor of this one."""
+
+    __slots__ = ("_instrument", "_prices", "_quantities")
+
+    def __init__(self, instrument: Instrument) -> None:
+        self._instrument = instrument
+        self._prices: dict[int, bytes] = {}
+        self._quantities: dict[int, bytes] = {}
+
+    def price(self, price: int) -> bytes:
+        text = self._prices.get(price)
+        return _kept(self._prices, price, price_text(price, self._instrument)) if text is None else text
+
+    def quantity(self, units: int) -> bytes:
+        text = self._quantities.get(units)
+        if text is None:
+            return _kept(self._quantities, units, decimal_text(units, self._instrument.quantity_decimals))
+        return text
+
+    def average(self, notional: int, filled: int) -> bytes:
+        if notional % filled == 0:
+            return self.price(notional // filled)
+        instrument = self._instrument
+        return average_price(notional + instrument.floor * filled, filled, instrument.price_decimals).encode()
+
+
+def _kept(texts: dict[int, bytes], number: int, text: str) -> bytes:
+    if len(texts) >= _MOST_NUMBERS:
+        texts.clear()
+    texts[number] = kept = text.encode()
+    return kept
+
+
+_NUMBERS: Final[dict[tuple[int, int, int], _Numbers]] = {}
+
+
+def _numbers_of(instrument: Instrument) -> _Numbers:
+    key = instrument.price_decimals, instrument.quantity_decimals, instrument.floor
+    numbers = _NUMBERS.get(key)
+    if numbers is None:
+        if len(_NUMBERS) >= _MOST_KINDS:
+            _NUMBERS.clear()
+        numbers = _NUMBERS[key] = _Numbers(instrument)
+    return numbers
+
+
+@final
+class _Terms:
+    """What follows from the fields of an order from its account to `post_only`. `type_text` holds without a tail."""
+
+    __slots__ = ("instrument", "numbers", "side_letter", "symbol", "text", "type_text")
+
+    def __init__(self, raw: bytes, instruments: Mapping[str, Instrument]) -> None:
+        account, symbol, side, order_type, time_in_force, post_only = decode_plain(array_head(2 + _WORDS) + raw)
+        instrument = instruments[symbol]
+        names: list[Field] = [(tags.ACCOUNT, account), (tags.SYMBOL, symbol), (tags.SIDE, SIDE_VALUES[side])]
+        self.symbol: str = symbol
+        self.instrument = instrument
+        self.numbers = _numbers_of(instrument)
+        self.side_letter = b"B" if side == codes.BUY else b"S"
+        self.text = encoded(written([*names, (tags.TIME_IN_FORCE, _TIMES_IN_FORCE[time_in_force])]))
+        self.type_text = encoded(written(_plain_type(order_type, post_only)))
+
+
+_TERMS: Final[dict[bytes, _Terms]] = {}
+
+
+def _plain_type(order_type: int, post_only: bool) -> list[Field]:
+    return [(tags.ORD_TYPE, _ORDER_TYPES[order_type]), (tags.EXEC_INST, orders.POST_ONLY if post_only else None)]
+
+
+def _type_of(order: OrderState) -> list[Field]:
+    tail: Any = order  # It has the tail of a NewOrder.
+    is_buy = order.side is Side.BUY
+    points = None if tail.trailing_percent is None else tail.trailing_percent.to_units(PERCENT_DECIMALS)
+    if points is not None:
+        return [
+            (tags.ORD_TYPE, orders.PEGGED),
+            (tags.EXEC_INST, orders.TRAILING),
+            (tags.PEG_OFFSET_VALUE, points if is_buy else -points),
+            (tags.PEG_OFFSET_TYPE, orders.BASIS_POINTS),
+        ]
+    if order.order_type is OrderType.STOP and tail.trigger is (Trigger.BELOW if is_buy else Trigger.ABOVE):
+        return [(tags.ORD_TYPE, _MARKET_IF_TOUCHED)]
+    return _plain_type(order.order_type, order.post_only)
+
+
+def _amount_of(order: OrderState) -> str | None:
+    """Its CashOrderQty (152). A buy has one only if it came through FIX."""
+    tail: Any = order
+    if tail.proceeds is not None:
+        return decimal_text(tail.proceeds.mantissa, tail.proceeds.decimals)
+    return amount_in(tail.label)
+
+
+def route_of(order: OrderState, routes: Routes) -> str:
+    """The fields that the header of its reports has."""
+    tail: Any = order
+    return "" if tail.label is None else routes.of_label(tail.label)
+
+
+def is_filled_by_replace(report: SessionReport) -> bool:
+    """Whether a G has lowered the order to what it has traded, or below. The engine cancels it; in FIX it is filled."""
+    has_traded = report.order is not None and report.order.filled_quantity > 0
+    return has_traded and report.reason == Reason.REPLACED_TO_ZERO and report.former_name is not None
+
+
+def as_filled(order: OrderState) -> OrderState:
+    return replace(order, quantity=order.filled_quantity, status=OrderStatus.FILLED)
+
+
+def _is_live(status: i64) -> bool:
+    return status in (codes.OPEN, codes.UNTRIGGERED, codes.INACTIVE)
+
+
+def _status_text(status: i64, filled: i64) -> bytes:
+    if _is_live(status):
+        return _PARTLY_FILLED if filled else _NEW
+    return _ENDS[status]
+
+
+def status_of(order: OrderState) -> str:
+    """Its OrdStatus (39)."""
+    return _status_text(int(order.status), order.filled_quantity).decode()
+
+
+def is_execution(report: bytes) -> bool:
+    """Whether this report of an outbox tells that an order has changed or traded. All others have later fields."""
+    return report[0] <= _WITH_FILL
+
+
+@final
+class ExecutionText:
+    """Its methods return a message without header and trailer. `time_ns` is the time of the last `report`."""
+
+    __slots__ = ("_at", "_is_drop_copy", "_place", "_raw", "_route", "_routes", "_status", "_time_text", "time_ns")
+
+    def __init__(self, routes: Routes | None = None, *, is_drop_copy: bool = False) -> None:
+        self._is_drop_copy = is_drop_copy
+        self._routes = None if is_drop_copy else routes
+        self.time_ns: int = 0
+        self._time_text = b""
+        self._place = NO_PIECE
+        """Log index and time. Its text is the log index."""
+        self._raw = b""
+        self._at: i64 = 0
+        self._route = b""
+        self._status: i64 = 0
+        """These two are of the last order."""
+
+    def report(self, raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
+        """For a report that `is_execution`."""
+        self._raw = raw
+        kind: i64 = raw[1]
+        if not self._place.stands_at(raw, 2):
+            self._read_place()
+        self._at = 2 + self._place.size
+        event = digits_of(self._integer())
+        self._route = b""
+        order, terms = self._order(instruments)
+        name = self._text()
+        former_name = self._text()
+        reason = self._text()
+        more = b"58=%b\x01" % reason if reason else b""  # Text
+        if kind == codes.TRADE:
+            exec_type, more = _TRADE, self._fill(terms)
+            event += terms.side_letter
+        elif kind == codes.ORDER_ACCEPTED:
+            exec_type = _NEW
+        elif kind == codes.ORDER_CANCELED:
+            exec_type = _ENDS[self._status]
+            if reason == REPLACED_TO_ZERO:
+                whole = decode_report(raw)
+                if whole.order is not None and is_filled_by_replace(whole):
+                    exec_type, order, more = _REPLACED, self.order(as_filled(whole.order), terms.instrument), b""
+        elif kind == codes.ORDER_REPLACED and (former_name or self._is_drop_copy):
+            exec_type = _REPLACED
+        else:
+            exec_type = _RESTATED
+            why = _PARTIAL_DECLINE if reason == _SELF_TRADE else OTHER
+            has_started = kind not in (codes.ORDER_RESTATED, codes.ORDER_REPLACED)
+            works = "Y" if has_started and self._status == codes.OPEN else None
+            more += encoded(written([(tags.EXEC_RESTATEMENT_REASON, why), (tags.WORKING_INDICATOR, works)]))
+        former = b"41=%b\x01" % former_name if former_name else b""  # OrigClOrdID
+        return (
+            b"%b11=%b\x01%b"  # ClOrdID
+            b"17=%b-%b\x01"  # ExecID
+            b"150=%b\x01%b"  # ExecType
+            b"60=%b\x01%b"  # TransactTime
+        ) % (self._route, name, former, self._place.text, event, exec_type, order, self._time_text, more)
+
+    def order(self, order: OrderState, instrument: Instrument) -> bytes:
+        """Only the fields that describe the order."""
+        self._raw, self._at = encode_plain(order), 0
+        return self._order({order.symbol: instrument})[0]
+
+    def _integer(self) -> i64:
+        raw, at = self._raw, self._at
+        first: i64 = raw[at]
+        self._at = at + FIELD_SIZES[first]
+        return first if first < 0x80 else integer_at(raw, at)
+
+    def _text(self) -> bytes:
+        """Empty if the field is not set."""
+        raw, at = self._raw, self._at
+        if raw[at] == NIL:
+            self._at = at + 1
+            return b""
+        text = text_at(raw, at)
+        self._at = at + (FIELD_SIZES[raw[at]] or 2 + len(text))  # No name or reason has 256 bytes.
+        return text
+
+    def _read_place(self) -> None:
+        self._at = 2
+        log_index = self._integer()
+        self.time_ns = self._integer()
+        self._time_text = time_text(self.time_ns).encode()
+        self._place = Piece(self._raw[2 : self._at], 2, digits_of(log_index))
+
+    def _order(self, instruments: Mapping[str, Instrument]) -> tuple[bytes, _Terms]:
+        raw, begin = self._raw, self._at
+        self._at = begin + 3
+        order_id = digits_of(self._integer())
+        terms = self._terms(instruments)
+        numbers = terms.numbers
+        price = self._integer()
+        quantity = self._integer()
+        filled = self._integer()
+        leaves = self._integer()
+        notional = self._integer()
+        self._status = status = self._integer()
+        later = b"" if price == codes.NONE else b"44=%b\x01" % numbers.price(price)  # Price
+        if (stop_price := self._integer()) != codes.NONE:
+            later += b"99=%b\x01" % numbers.price(stop_price)  # StopPx
+        if (display_quantity := self._integer()) != codes.NONE:
+            later += b"111=%b\x01" % numbers.quantity(display_quantity)  # MaxFloor
+        self._at += FIELD_SIZES[raw[self._at]]  # The visible quantity.
+        if (expire_time := self._integer()) != codes.NONE:
+            later += b"126=%b\x01" % time_text(expire_time).encode()  # ExpireTime
+        self._at += 1  # Self-trade prevention.
+        if status in (codes.UNTRIGGERED, codes.INACTIVE):
+            later += _NOT_WORKING
+        text = (
+            b"37=%b\x01"  # OrderID
+            b"39=%b\x01%b%b"  # OrdStatus
+            b"38=%b\x01%b"  # OrderQty
+            b"151=%b\x01"  # LeavesQty
+            b"14=%b\x01"  # CumQty
+            b"6=%b\x01"  # AvgPx
+        ) % (
+            order_id,
+            _status_text(status, filled),
+            terms.text,
+            terms.type_text if raw[begin + 2] == _FIELDS_BEFORE_TAIL else self._tail(begin),
+            numbers.quantity(quantity),
+            later,
+            numbers.quantity(leaves if _is_live(status) else 0),
+            numbers.quantity(filled),
+            numbers.average(notional, filled) if filled else b"0",
+        )
+        if filled == quantity and status != codes.FILLED:
+            # An order for an amount has run out of book. It wanted more than this quantity.
+            text = text.replace(b"\x0138=%b\x01" % numbers.quantity(quantity), b"\x01")
+        return text, terms
+
+    def _terms(self, instruments: Mapping[str, Instrument]) -> _Terms:
+        """Passes over the client order id first."""
+        raw = self._raw
+        begin = after_fields(raw, self._at, 1)
+        self._at = after_fields(raw, begin, 2) + _WORDS
+        key = raw[begin : self._at]
+        terms = _TERMS.get(key)
+        if terms is None or terms.instrument is not instruments[terms.symbol]:
+            if len(_TERMS) >= _MOST_TERMS:
+                _TERMS.clear()
+            terms = _TERMS[key] = _Terms(key, instruments)
+        return terms
+
+    def _tail(self, begin: i64) -> bytes:
+        """The type, the list and the amount of the order that begins there. Few orders have a tail."""
+        self._at = after_fields(self._raw, begin, 1)
+        order = decode_order(self._raw[begin : self._at])
+        self._route = b"" if self._routes is None else encoded(route_of(order, self._routes))
+        more: list[Field] = [(tags.LIST_ID, order.client_list_id), (tags.CASH_ORDER_QTY, _amount_of(order))]
+        return encoded(written([*_type_of(order), *more]))
+
+    def _fill(self, terms: _Terms) -> bytes:
+        """It is the last field of its report."""
+        numbers = terms.numbers
+        self._at += 1
+        trade_id = digits_of(self._integer())
+        price = numbers.price(self._integer())
+        quantity = numbers.quantity(self._integer())
+        raw, at = self._raw, self._at
+        text = (
+            b"31=%b\x01"  # LastPx
+            b"32=%b\x01"  # LastQty
+            b"527=%b\x01"  # SecondaryExecID
+            b"851=%b\x01"  # LastLiquidityInd
+        ) % (price, quantity, trade_id, _MAKER if raw[at] == TRUE else _TAKER)
+        if raw[at + 2] == NIL:
+            return text
+        (mantissa, decimals), asset = decode_plain(array_head(2) + raw[at + 2 :])
+        fee, asset = decimal_text(mantissa, decimals), asset or terms.instrument.quote_asset
+        fields: list[Field] = [(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, asset)]
+        return text + encoded(written(fields))

@@ -1,0 +1,379 @@
+"""A trading or drop copy session. It is in the log, so its client can continue at any node.
+
+    logged.log_on(logon, now)       # for each Logon that the session gives
+    logged.review(now)              # before each poll of the session, and when the session is closed
+    logged.flush()                  # after each poll
+
+Review again at `due_at_s`, and when it `has_news` after an entry. A poll can make a review due at once. After the end,
+review until it `is_done`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import Final
+
+from raftbook.engine.session_commands import NAME_IN_USE
+from raftbook.engine.sessions.outbox import Outbox
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.formats.fix.echoes import short_label
+from raftbook.serving.doors.fix.protocol import kinds, tags
+from raftbook.serving.doors.fix.protocol.codec import Message
+from raftbook.serving.doors.fix.protocol.executions import is_execution
+from raftbook.serving.doors.fix.protocol.logon import Logon, Purpose
+from raftbook.serving.doors.fix.protocol.market import security_lists
+from raftbook.serving.doors.fix.protocol.notes import note_of, read_note
+from raftbook.serving.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
+from raftbook.serving.doors.fix.protocol.orders import (
+    CHANGE_KINDS,
+    ORDER_KINDS,
+    OrderRequest,
+    Refusal,
+    refusal_of,
+    request_of,
+)
+from raftbook.serving.doors.fix.protocol.service import Log, Reject
+from raftbook.serving.doors.fix.protocol.session import Now, Session, too_low
+from raftbook.serving.doors.fix.protocol.status import COMPLETED_TAGS, Completion, mass_status, order_status, with_order
+from raftbook.serving.doors.fix.protocol.steps import Steps
+from raftbook.vocabulary.command_bytes import decode_command
+from raftbook.vocabulary.commands import (
+    CancelAll,
+    Command,
+    NewList,
+    NewOrder,
+    SessionLogoff,
+    SessionLogon,
+    SessionRefusal,
+)
+from raftbook.vocabulary.event_bytes import decode_report
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    MOST_LIST_ORDERS,
+    MOST_SESSIONS,
+    MOST_SESSIONS_OF_ACCOUNT,
+    NOTE_ROUTE_LEVEL,
+    SESSIONS_LEVEL,
+    Reason,
+    SessionType,
+)
+
+LOGOFF_WAIT_S: Final = 0.1
+"""How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
+
+READ_A_POLL: Final = 500
+"""How many kept reports a poll reads for a request with PossResend."""
+
+_ANSWERED_BEFORE: Final = "this request has PossResend (97), and was answered before; to try again, use a new ClOrdID"
+_ORDER_KINDS: Final = frozenset(ORDER_KINDS)
+_AT_ONCE: Final = frozenset(
+    (
+        *ORDER_KINDS,
+        kinds.HEARTBEAT,
+        kinds.RESEND_REQUEST,
+        kinds.SEQUENCE_RESET,
+        kinds.REJECT,
+        kinds.BUSINESS_MESSAGE_REJECT,
+    )
+)
+"""All other messages wait for the reports before them, since an own message answers them."""
+
+
+class _Answered:
+    """The names of the requests that a session's kept reports answer without changing an order: mostly refusals.
+
+    The exchange does not remember these names. Only a request with PossResend needs them, so they are read on demand.
+    """
+
+    def __init__(self) -> None:
+        self.names: dict[str, int] = {}
+        """With the number of the last such report."""
+        self._found: deque[tuple[int, str]] = deque()
+        self._next_report = 1
+
+    def read_up_to(self, outbox: Outbox, end: int) -> bool:
+        """Reads some more reports. Returns whether it has read all before `end`."""
+        first = max(self._next_report, outbox.first)
+        self._next_report = max(first, min(end, first + READ_A_POLL))
+        for number in range(first, self._next_report):
+            for name in _answered_names(outbox.raw(number)):
+                self.names[name] = number
+                self._found.append((number, name))
+        for _ in range(MOST_LIST_ORDERS * READ_A_POLL):
+            if not self._found or self._found[0][0] >= outbox.first:
+                return self._next_report >= end
+            number, name = self._found.popleft()
+            if self.names.get(name) == number:
+                del self.names[name]
+        return False
+
+
+def _answered_names(raw: bytes) -> list[str]:
+    if is_execution(raw):
+        return []
+    report = decode_report(raw)
+    if report.note is not None:
+        refused = read_note(report.note)
+        return [named.client_order_id for named in refused.named] if isinstance(refused, Refusal) else []
+    command = None if report.command is None else decode_command(report.command)
+    return [] if command is None else _names_of(command, report.name)
+
+
+def _names_of(command: Command, name: str | None) -> list[str]:
+    """The ClOrdIDs of a request."""
+    if isinstance(command, NewList):
+        return [order.client_order_id for order in command.orders]
+    return [command.client_order_id if isinstance(command, NewOrder) else name or ""]
+
+
+class LoggedSession:
+    """A Service (service.py). `ticket` differs from that of every other connection of this origin."""
+
+    def __init__(self, session: Session, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
+        self.due_at_s = inf
+        self._session = session
+        self._logon = logon
+        self._log = log
+        self._ticket = ticket
+        self._max_resent_age_s = max_resent_age_s
+        session_type = SessionType.TRADING if logon.purpose is Purpose.TRADING else SessionType.DROP_COPY
+        self._name = (logon.account, logon.sender.partition("@")[2] or None, session_type)
+        self._steps = Steps(log, logon.account)
+        self._completion = Completion()
+        self._numbers: LogNumbers | None = None
+        self._asks_until_s: float | None = None
+        """Set while a Logon has no answer: the end of its LOGOFF_WAIT_S."""
+        self._seen: int | None = None
+        """The connection number that a logon names, until that is executed."""
+        self._knows_incoming = False
+        """Whether the log has, or will have, every request before the session's `next_incoming`."""
+        self._may_be_forgotten = False
+        """Whether the client continues a session of which the log has no message. It may resend executed requests."""
+        self._answers_step: int | None = None
+        self._answers_end: int | None = None
+        """The message that is next waits for so many steps, and then for the reports before this one."""
+        self._answered = _Answered()
+        self._has_rejected = False
+        """Whether the last message was rejected. Then any message may cause a report."""
+        self._has_routes = False
+        """Whether a request has had a route."""
+        self._most_unsent = 1
+        self._is_ending = self._has_logged_off = False
+
+    # What the owner calls.
+
+    @property
+    def has_news(self) -> bool:
+        """Whether the log may have something for the session. O(sessions of the account)."""
+        kept, numbers = self._held(), self._numbers
+        return kept is None or numbers is None or self._steps.outstanding > 0 or kept.outbox.end > numbers.next_report
+
+    @property
+    def is_done(self) -> bool:
+        return self._has_logged_off and not self._steps.is_waiting
+
+    def log_on(self, logon: Logon, now: Now) -> None:
+        self._logon, self._asks_until_s, self._knows_incoming = logon, now.monotonic_s + LOGOFF_WAIT_S, False
+
+    def review(self, now: Now) -> None:
+        session, steps = self._session, self._steps
+        self.due_at_s = inf
+        if session.is_closed and not self._is_ending:
+            self._is_ending = True
+            if steps.drop_waiting():  # The client sends them again if it still wants them.
+                self._knows_incoming = False
+        steps.review()
+        if self._seen is not None:
+            if steps.outstanding:
+                return
+            self._conclude_logon(now)
+        kept = self._held()
+        if self._numbers is not None and kept is not None:
+            self._numbers.follow(kept)
+        sessions = self._log.exchange.sessions
+        self._most_unsent = max(1, min(sessions.room.most_numbered, sessions.share // 2))
+        if self._is_ending:
+            self._log_off(kept)
+        elif self._numbers is not None and kept is None:
+            session.close("the session has logged on again, or the cluster has ended this connection")
+        elif self._asks_until_s is not None:
+            self._ask(now, self._asks_until_s)
+        elif self._numbers is not None and self._numbers.has_lost_reports:
+            session.log_out(REPORTS_LOST)
+
+    def flush(self) -> None:
+        """Enters the requests of the last poll together."""
+        self._steps.flush()
+
+    # Logon and logoff.
+
+    def _held(self) -> KeptSession | None:
+        """The session in the exchange, while this connection has it."""
+        kept = self._log.exchange.sessions.find(*self._name)
+        return kept if kept is not None and kept.is_held_by(self._log.origin, self._ticket) else None
+
+    def _ask(self, now: Now, waits_until_s: float) -> None:
+        exchange, logon, numbers = self._log.exchange, self._logon, self._numbers
+        kept = exchange.sessions.find(*self._name)
+        if exchange.feature_level < SESSIONS_LEVEL:
+            self._refuse(f"sessions need feature level {SESSIONS_LEVEL}; raise it with `raftbook cluster upgrade`")
+        elif kept is None and not exchange.sessions.may_create(logon.account, self._name[2], exchange.time):
+            self._refuse(
+                f"the cluster may have {MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}. "
+                "Half of them may be drop copies, and no idle one can give way. "
+                "Use the SenderCompID of a session that exists, or ask the operator for `raftbook fix forget`"
+            )
+        elif kept is not None and kept.awaits_reset and logon.number != 1:
+            # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
+            self._refuse("an administrator has reset this session; log on with MsgSeqNum 1", logout_number=1)
+        elif numbers is None and kept is not None and kept.connected_at and now.monotonic_s < waits_until_s:
+            self.due_at_s = waits_until_s
+        else:
+            self._seen = 0 if kept is None else kept.connection
+            resets = logon.number == 1
+            is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
+            cancels = logon.cancels_on_disconnect and not is_too_low
+            next_outgoing = None if numbers is None else numbers.next_outgoing
+            socket = (self._log.origin, self._ticket)
+            self._steps.add(SessionLogon(*self._name, self._seen, *socket, resets, cancels, next_outgoing))
+
+    def _refuse(self, reason: str, logout_number: int | None = None) -> None:
+        self._asks_until_s = None
+        self._session.refuse(f"Logon refused: {reason}", logout_number=logout_number)
+
+    def _conclude_logon(self, now: Now) -> None:
+        """If the logon came too late, or another one came first, the next review asks again."""
+        kept, seen, self._seen = self._held(), self._seen, None
+        if kept is None or kept.connection == seen:
+            return
+        session, number = self._session, self._logon.number
+        self._numbers = numbers = LogNumbers(session, kept, self._log, self._steps)
+        self._asks_until_s = None
+        if session.is_closed:
+            return
+        if number < kept.next_incoming:
+            session.refuse(too_low(kept.next_incoming, number), logout_number=numbers.take_own())
+        else:
+            session.accept(now, self, numbers, kept.next_incoming, awaits_resend=not kept.ended_orderly)
+            self._knows_incoming = True
+            self._may_be_forgotten = kept.next_incoming == 1 and number > 1
+
+    def _log_off(self, kept: KeptSession | None) -> None:
+        session = self._session
+        if not self._has_logged_off and kept is not None and self._numbers is not None:
+            numbers = session.next_incoming if self._knows_incoming else None, self._numbers.next_outgoing
+            self._steps.add(SessionLogoff(kept.session_id, kept.connection, *numbers, session.has_logged_out))
+        self._has_logged_off = True
+
+    # What the session calls.
+
+    @property
+    def _accepted(self) -> LogNumbers:
+        assert self._numbers is not None, "the session has no service before its Logon is accepted"
+        return self._numbers
+
+    def may_take(self, message: Message, /) -> bool:
+        steps, numbers = self._steps, self._accepted
+        is_request = message.kind in _ORDER_KINDS
+        if steps.is_waiting:
+            return False
+        if (is_request or self._has_rejected) and numbers.unsent_count + steps.outstanding >= self._most_unsent:
+            return False  # The client must read first.
+        if is_request:
+            is_ready = self._knows_names_for(message)
+        else:
+            is_ready = message.kind in _AT_ONCE or numbers.next_report >= self._end_of_answers()
+        if not (is_ready and self._log.may_ask(steps.outstanding)):
+            return False
+        self._answers_step = self._answers_end = None
+        self._has_rejected = False
+        return True
+
+    def _end_of_answers(self) -> int:
+        """The report after the answers to all earlier messages. MAX_INTEGER while some are not executed.
+
+        Reports that arise later do not count, so a busy session still gets its answers.
+        """
+        steps = self._steps
+        if self._answers_step is None:
+            self._answers_step = steps.executed_count + steps.outstanding
+        if self._answers_end is None and steps.executed_count >= self._answers_step:
+            self._answers_end = self._accepted.kept.outbox.end
+        return MAX_INTEGER if self._answers_end is None else self._answers_end
+
+    def _knows_names_for(self, request: Message) -> bool:
+        """Whether `_repetition` can judge the request. Mostly that is left to the exchange."""
+        is_resent = request.unchecked(tags.POSS_RESEND) == "Y"
+        if not is_resent and request.kind != kinds.ORDER_MASS_CANCEL_REQUEST:
+            return True
+        end = self._end_of_answers()
+        if end == MAX_INTEGER:
+            return False
+        if is_resent and not self._answered.read_up_to(self._accepted.kept.outbox, end):
+            self.due_at_s = -inf
+            return False
+        return True
+
+    def _repetition(self, request: OrderRequest, message: Message, kept: KeptSession) -> str | None:
+        """Why the request must not be executed again.
+
+        A large mass cancel begins before the exchange sees its name, so the node has to check that.
+        """
+        if isinstance(request.command, CancelAll) and request.name in kept.names:
+            return NAME_IN_USE
+        if message.flag(tags.POSS_RESEND):
+            names = _names_of(request.command, request.name)
+            is_known_to_exchange = all(name in kept.names for name in names)
+            if not is_known_to_exchange and any(name in self._answered.names for name in names):
+                return _ANSWERED_BEFORE
+        return None
+
+    def take(self, message: Message, next_incoming: int, /) -> bool:
+        kept = self._accepted.kept
+        if message.kind in _ORDER_KINDS and not kept.is_drop_copy:
+            self._take_request(message, kept, next_incoming)
+            return True
+        exchange = self._log.exchange
+        if message.kind == kinds.ORDER_STATUS_REQUEST:
+            self._session.send(order_status(message, exchange, kept, self._accepted.reports))
+        elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
+            self._session.send(mass_status(message, exchange, kept))
+        elif message.kind == kinds.SECURITY_LIST_REQUEST:
+            self._session.send(security_lists(message, exchange.books))
+        else:
+            return False
+        return True
+
+    def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
+        """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""
+        self._has_rejected = True
+        kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
+        numbers = kept.session_id, kept.connection, next_incoming
+        route = self._session.route
+        label = short_label(route) if route and log.exchange.feature_level >= NOTE_ROUTE_LEVEL else None
+        if isinstance(refused, Reject):
+            reports.routes.keep(refused.number, route)
+        if isinstance(refused, Refusal) and refused.kind in CHANGE_KINDS:
+            self._steps.add(
+                lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.exchange, numbers[0], reports), label))
+            )
+        else:
+            self._steps.add(SessionRefusal(*numbers, note_of(refused, label)))
+        self._accepted.mark(sends_reports=True)
+
+    def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
+        request = request_of(message, kept.account, self._max_resent_age_s, ages_cancels=self._may_be_forgotten)
+        if isinstance(request, OrderRequest) and (detail := self._repetition(request, message, kept)) is not None:
+            request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, detail)
+        if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
+            request = self._completion.of(request, message, self._log.exchange, kept)
+        self._has_routes = self._has_routes or self._session.route != ""
+        if self._has_routes:
+            name = message.text(tags.LIST_ID if message.kind == kinds.NEW_ORDER_LIST else tags.CL_ORD_ID)
+            self._accepted.reports.routes.keep(name, self._session.route)
+        if not isinstance(request, OrderRequest):
+            self.reject(request, next_incoming)
+            return
+        self._steps.add_request(request.step(kept.session_id, kept.connection, next_incoming), request.command)
+        self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.

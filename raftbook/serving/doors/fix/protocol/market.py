@@ -1,0 +1,364 @@
+"""Market data: its requests, and the messages about books, trades and instruments.
+
+The channels here are those of the desk's delivery. They keep no state: the feed says what each level was before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass
+from enum import StrEnum
+from heapq import nsmallest
+from itertools import islice
+from typing import Final
+
+from raftbook.engine.state.order_book import BookSide, OrderBook
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
+from raftbook.records.feed import Feed
+from raftbook.records.feed.channels import OwnFormat
+from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
+from raftbook.records.feed.symbol_feed import FeedUpdate
+from raftbook.serving.doors.fix.protocol import kinds, tags
+from raftbook.serving.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, encoded, outgoing, written
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import TradingStatus
+
+MAX_FULL_REFRESH_DEPTH: Final = 100
+ENTRIES_A_MESSAGE: Final = 1_000
+"""A longer incremental refresh is split."""
+INSTRUMENTS_A_MESSAGE: Final = 100
+MAX_CUT_DEPTH: Final = 5_000
+"""A subscription to a part of the book has at most so many levels, since each update looks at all of them."""
+TOO_DEEP: Final = (
+    f"the book has more levels than MarketDepth (264); subscribe with at most {MAX_CUT_DEPTH}, or with 0 for all"
+)
+_ENTRIES_A_PIECE: Final = 100
+
+# The values of MDEntryType (269).
+_BID: Final = "0"
+_OFFER: Final = "1"
+_TRADE: Final = "2"
+_ENTRY_TYPES: Final = "0123456789ABC"
+# The values of MDUpdateAction (279).
+_NEW: Final = "0"
+_CHANGE: Final = "1"
+_DELETE: Final = "2"
+# The values of MDUpdateType (265).
+_FULL_REFRESH: Final = "0"
+_UPDATE_TYPES: Final = "01"
+# The values of SecurityListRequestType (559).
+_BY_SYMBOL: Final = "0"
+_ALL_SECURITIES: Final = "4"
+_LIST_TYPES: Final = "01234"
+# The values of SecurityRequestResult (560).
+_VALID: Final = 0
+_UNSUPPORTED: Final = 1
+_NONE_FOUND: Final = 2
+# The values of SecurityTradingStatus (326).
+_STATUSES: Final = {
+    TradingStatus.TRADING: 17,
+    TradingStatus.AUCTION: 21,
+    TradingStatus.HALTED: 2,
+    TradingStatus.CLOSED: 18,
+    TradingStatus.ENDED: 4,
+    None: 20,
+}
+
+
+class Wish(StrEnum):
+    """SubscriptionRequestType (263)."""
+
+    ONCE = "0"
+    SUBSCRIBE = "1"
+    END = "2"
+
+
+class Obstacle(StrEnum):
+    """MDReqRejReason (281)."""
+
+    UNKNOWN_SYMBOL = "0"
+    ID_IN_USE = "1"
+    TOO_MANY = "2"
+    DEPTH = "5"
+    SINGLE_ORDERS = "7"
+    ENTRY_TYPE = "8"
+
+
+class NotServedError(Exception):
+    """A request for market data cannot be served."""
+
+    def __init__(self, obstacle: Obstacle | None, text: str) -> None:
+        super().__init__(text)
+        self.obstacle = obstacle
+
+
+def wish_of(message: Message) -> Wish:
+    return Wish(message.choice(tags.SUBSCRIPTION_REQUEST_TYPE, "".join(Wish)))
+
+
+def request_reject(request_id: str, error: NotServedError) -> Outgoing:
+    fields = (tags.MD_REQ_ID, request_id), (tags.MD_REQ_REJ_REASON, error.obstacle), (tags.TEXT, str(error))
+    return outgoing(kinds.MARKET_DATA_REQUEST_REJECT, *fields)
+
+
+# --- Messages as the desk delivers them ------------------------------------------------------------------------------
+
+
+def _packed(message: Outgoing) -> bytes:
+    """The desk joins these. No value is empty, so two SOH in a row end a message."""
+    return f"{message.kind}{message.body}{SOH}".encode("latin-1")
+
+
+def unpacked_long(pieces: Sequence[bytes], route: str = "") -> Outgoing:
+    """The one message that is in these pieces. `route` has fields for its header."""
+    texts = [piece.decode("latin-1") for piece in pieces if piece]
+    kind, texts[0] = texts[0][0], route + texts[0][1:]
+    texts[-1] = texts[-1][:-1]
+    return Outgoing(kind, "".join(texts))
+
+
+def unpacked(data: bytes) -> list[Outgoing]:
+    """The messages in what the channels have made."""
+    return [Outgoing(text[0], text[1:] + SOH) for text in data.decode("latin-1").split(2 * SOH)[:-1]]
+
+
+# --- Books and trades ------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class BookChannel(OwnFormat):
+    """One symbol of a MarketDataRequest. A `depth` of 0 is the whole book.
+
+    If the feed no longer has all updates, a new snapshot repairs the book. Nothing repairs missed trades, so their
+    subscriber gets a Logout.
+    """
+
+    request_id: str
+    symbol: str
+    entry_types: str
+    depth: int
+    is_full_refresh: bool
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (kinds.MARKET_DATA_REQUEST, *map(str, astuple(self)))
+
+    def head(self, feed: Feed) -> int:
+        return feed.sequence(self.symbol)
+
+    def size(self, feed: Feed) -> int:
+        return sum(min(len(side.levels), self.depth or len(side.levels)) for _, side in self._sides(feed))
+
+    def is_too_deep(self, feed: Feed) -> bool:
+        """Whether it cannot be subscribed to. See MAX_CUT_DEPTH."""
+        return any(MAX_CUT_DEPTH < self.depth < len(side.levels) for _, side in self._sides(feed))
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        """A full refresh, as `_packed` would make it, in pieces."""
+        instrument = feed.exchange.instruments[self.symbol]
+        levels = [(kind, *level) for kind, side in self._sides(feed) for level in side.depth(self.depth or None)]
+        start = (tags.MD_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol), (tags.NO_MD_ENTRIES, len(levels))
+        yield encoded(kinds.MARKET_DATA_SNAPSHOT + written(start))
+        for first in range(0, len(levels), _ENTRIES_A_PIECE):
+            entries = [
+                written([(tags.MD_ENTRY_TYPE, kind), *_amounts(price, quantity, instrument)])
+                for kind, price, quantity in levels[first : first + _ENTRIES_A_PIECE]
+            ]
+            yield encoded("".join(entries))
+        yield encoded(SOH)
+
+    def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
+        updates = feed.updates_after(self.symbol, position)
+        if updates is None:
+            text = f"this node has missed trades of {self.symbol}; log on and subscribe again"
+            return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, text)))] if _TRADE in self.entry_types else None
+        return self._messages(feed, updates, self.depth)
+
+    def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], depth: int) -> list[bytes]:
+        """With a `depth`, the updates must reach up to the present."""
+        if self.is_too_deep(feed):
+            return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
+        instrument = feed.exchange.instruments[self.symbol]
+        entries = [*self._trades(updates, instrument)] if _TRADE in self.entry_types else []
+        records = [held.touched.changes for held in updates] if self._sides(feed) else []
+        before, after = quantities_before(records), quantities_after(records)
+        changes = [
+            (action, entry_type, price, quantity)
+            for entry_type, side in self._sides(feed)
+            for action, price, quantity in _changes(side, before, after, depth)
+        ]
+        if self.is_full_refresh:
+            return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
+        # Levels go first, so that the client's book is never deeper than it asked for.
+        for action, entry_type, price, quantity in sorted(changes, key=lambda change: change[0] != _DELETE):
+            entries.append(self._entry(action, entry_type, None, _amounts(price, quantity, instrument)))
+        return [*self._incremental(entries)]
+
+    def _sides(self, feed: Feed) -> list[tuple[str, BookSide]]:
+        book = feed.exchange.books[self.symbol]
+        return [side for side in ((_BID, book.bids), (_OFFER, book.asks)) if side[0] in self.entry_types]
+
+    def _trades(self, updates: Iterable[FeedUpdate], instrument: Instrument) -> Iterator[str]:
+        for held in updates:
+            for trade in held.update.trades if held.touched.trades else ():
+                yield self._entry(_NEW, _TRADE, trade.trade_id, _amounts(trade.price, trade.quantity, instrument))
+
+    def _entry(self, action: str, entry_type: str, entry_id: int | None, amounts: Sequence[Field]) -> str:
+        what = (tags.MD_UPDATE_ACTION, action), (tags.MD_ENTRY_TYPE, entry_type), (tags.MD_ENTRY_ID, entry_id)
+        return written([*what, (tags.SYMBOL, self.symbol), *amounts])
+
+    def _incremental(self, entries: Sequence[str]) -> Iterator[bytes]:
+        for first in range(0, len(entries), ENTRIES_A_MESSAGE):
+            part = entries[first : first + ENTRIES_A_MESSAGE]
+            start = written([(tags.MD_REQ_ID, self.request_id), (tags.NO_MD_ENTRIES, len(part))])
+            yield _packed(Outgoing(kinds.MARKET_DATA_INCREMENTAL_REFRESH, start + "".join(part)))
+
+
+class UncutChannel(BookChannel):
+    """The whole book, or trades alone. It needs no look at the book, so a subscriber can catch up in steps."""
+
+    __slots__ = ()
+
+    def messages_of_updates(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate], /) -> list[bytes]:
+        return self._messages(feed, updates, 0)
+
+
+def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, Field]:
+    return (
+        (tags.MD_ENTRY_PX, price_text(price, instrument)),
+        (tags.MD_ENTRY_SIZE, decimal_text(quantity, instrument.quantity_decimals)),
+    )
+
+
+def _changes(
+    side: BookSide, before: Mapping[int, int], after: Mapping[int, int], depth: int
+) -> Iterator[tuple[str, int, int]]:
+    """Action, price and quantity of each level that differs within `depth`. O(changed levels + depth).
+
+    `before` and `after` have the quantities of the changed levels of both sides, by key.
+    """
+    old: dict[int, int] = {}
+    new: dict[int, int] = {}
+    for key, quantity in before.items():
+        of_side, price = side_and_price(key)
+        if of_side == side.side:
+            old[price * side.sign], new[price * side.sign] = quantity, after[key]
+    lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
+    if old and 0 < depth < len(side.levels) + max(0, lost):
+        # Each new level can have pushed one other level out of the depth.
+        added = sum(not quantity for quantity in old.values())
+        new = {level.rank: level.quantity for level in side.best_levels(depth + added)}
+        old = dict(nsmallest(depth, (level for level in (new | old).items() if level[1])))
+        new = dict(islice(new.items(), depth))
+    for rank in sorted(old | new):
+        was, quantity = old.get(rank, 0), new.get(rank, 0)
+        if quantity != was:
+            yield _DELETE if not quantity else _CHANGE if was else _NEW, abs(rank), quantity
+
+
+def book_channels(message: Message) -> list[BookChannel]:
+    """One for each symbol of a MarketDataRequest. Raises FieldError and NotServedError."""
+    request_id, depth = message.name(tags.MD_REQ_ID), message.whole(tags.MARKET_DEPTH)
+    types = message.group(tags.NO_MD_ENTRY_TYPES, tags.MD_ENTRY_TYPE)
+    entry_types = "".join(sorted({entry.choice(tags.MD_ENTRY_TYPE, _ENTRY_TYPES) for entry in types}))
+    symbols = dict.fromkeys(entry.name(tags.SYMBOL) for entry in message.group(tags.NO_RELATED_SYM, tags.SYMBOL))
+    has_update_type = wish_of(message) is Wish.SUBSCRIBE and message.has(tags.MD_UPDATE_TYPE)
+    is_full = has_update_type and message.choice(tags.MD_UPDATE_TYPE, _UPDATE_TYPES) == _FULL_REFRESH
+    if message.has(tags.AGGREGATED_BOOK) and not message.flag(tags.AGGREGATED_BOOK):
+        raise NotServedError(Obstacle.SINGLE_ORDERS, "the book is sent by price level; leave out AggregatedBook (266)")
+    if not entry_types or entry_types.strip(_BID + _OFFER + _TRADE):
+        raise NotServedError(Obstacle.ENTRY_TYPE, "MDEntryType (269) must be 0 for bids, 1 for offers or 2 for trades")
+    if depth < 0:
+        raise NotServedError(Obstacle.DEPTH, "MarketDepth (264) must be 0 for the whole book, or a number of levels")
+    if is_full and not 1 <= depth <= MAX_FULL_REFRESH_DEPTH:
+        text = f"a full refresh (265=0) needs a MarketDepth (264) from 1 to {MAX_FULL_REFRESH_DEPTH}; use 265=1"
+        raise NotServedError(Obstacle.DEPTH, text)
+    if not symbols:
+        raise NotServedError(Obstacle.UNKNOWN_SYMBOL, "the request has no Symbol (55)")
+    kind = BookChannel if depth and entry_types != _TRADE else UncutChannel
+    return [kind(request_id, symbol, entry_types, depth, is_full) for symbol in symbols]
+
+
+# --- Instruments -----------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class StatusChannel(OwnFormat):
+    """A SecurityStatusRequest."""
+
+    request_id: str
+    symbol: str
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return (kinds.SECURITY_STATUS_REQUEST, self.request_id, self.symbol)
+
+    def head(self, feed: Feed) -> int:
+        return feed.sequence(self.symbol)
+
+    def size(self, _: Feed) -> int:
+        return 0
+
+    def snapshot(self, feed: Feed) -> Iterator[bytes]:
+        yield _packed(self.status(feed))
+
+    def status(self, feed: Feed) -> Outgoing:
+        """Also for an unknown symbol."""
+        book = feed.exchange.books.get(self.symbol)
+        return self._message(None if book is None else book.status)
+
+    def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
+        updates = feed.updates_after(self.symbol, position)
+        if updates is None:
+            return None
+        return [_packed(self._message(TradingStatus(held.touched.phase))) for held in updates if held.changes_status]
+
+    def _message(self, status: TradingStatus | None) -> Outgoing:
+        names = (tags.SECURITY_STATUS_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol)
+        return outgoing(kinds.SECURITY_STATUS, *names, (tags.SECURITY_TRADING_STATUS, _STATUSES[status]))
+
+
+def security_lists(message: Message, books: Mapping[str, OrderBook]) -> Iterator[Outgoing]:
+    """The answer to a SecurityListRequest, without instruments that have ended.
+
+    Raises FieldError at once, and makes each part when it is asked for.
+    """
+    request_id = message.name(tags.SECURITY_REQ_ID)
+    list_type = message.choice(tags.SECURITY_LIST_REQUEST_TYPE, _LIST_TYPES)
+    named = [*books.values()] if list_type == _ALL_SECURITIES else []
+    if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in books:
+        named.append(books[symbol])
+    found = [book.instrument for book in named if book.status is not TradingStatus.ENDED]
+    result = _VALID if found else _NONE_FOUND if list_type in (_BY_SYMBOL, _ALL_SECURITIES) else _UNSUPPORTED
+
+    def part(first: int) -> Outgoing:
+        listed = found[first : first + INSTRUMENTS_A_MESSAGE]
+        return outgoing(
+            kinds.SECURITY_LIST,
+            (tags.SECURITY_REQ_ID, request_id),
+            (tags.SECURITY_RESPONSE_ID, f"{request_id}-{first // INSTRUMENTS_A_MESSAGE + 1}"),
+            (tags.SECURITY_REQUEST_RESULT, result),
+            (tags.TOT_NO_RELATED_SYM, len(found)),
+            (tags.LAST_FRAGMENT, "Y" if first + len(listed) == len(found) else "N"),
+            (tags.NO_RELATED_SYM, len(listed) or None),
+            *(field for instrument in listed for field in _described(instrument)),
+        )
+
+    return map(part, range(0, len(found) or 1, INSTRUMENTS_A_MESSAGE))
+
+
+def _described(instrument: Instrument) -> list[Field]:
+    """FIX 4.4 has no tags for the tick size, the floor and the cap."""
+    prices = {name: getattr(instrument, name) for name in ("tick_size", "floor_price", "cap_price")}
+    terms = [
+        f"{name}={decimal_text(one, instrument.price_decimals)}" for name, one in prices.items() if one is not None
+    ]
+    least, decimals = instrument.min_quantity, instrument.quantity_decimals
+    return [
+        (tags.SYMBOL, instrument.symbol),
+        (tags.CURRENCY, instrument.quote_asset),
+        (tags.ROUND_LOT, decimal_text(instrument.lot_size, decimals)),
+        (tags.MIN_TRADE_VOL, None if least is None else decimal_text(least, decimals)),
+        (tags.TEXT, " ".join(terms)),
+    ]

@@ -1,0 +1,98 @@
+"""The outgoing numbers of a session that is in the log. engine/SEMANTICS.md has the rule of marks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.serving.doors.fix.protocol.codec import Numbered
+from raftbook.serving.doors.fix.protocol.reports import Reports
+from raftbook.serving.doors.fix.protocol.service import Log, ReportsLostError
+from raftbook.serving.doors.fix.protocol.session import Session
+from raftbook.serving.doors.fix.protocol.steps import Steps
+from raftbook.vocabulary.commands import SessionMark
+from raftbook.vocabulary.types import MOST_OWN_MESSAGES
+
+REPORTS_LOST: Final = (
+    "a report that this session lacks is no longer kept; log on with MsgSeqNum 1, and ask for the open orders (35=AF)"
+)
+
+MARKS_A_WINDOW: Final = 20
+"""A node marks again after this part of the reports that one mark allows. The next mark is then executed in time."""
+
+
+class LogNumbers:
+    """A Numbering (service.py) for one connection number. It gives out only numbers that an executed mark allows.
+
+    A snapshot replaces all objects of the exchange, so the owner calls `follow` before each poll.
+    """
+
+    def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
+        self.kept = kept
+        self.next_outgoing = self._marked_from = kept.outbox.mark_number
+        self.next_report = kept.outbox.mark_report
+        self._session = session
+        self._log = log
+        self._instruments = log.exchange.instruments
+        self.reports = Reports(kept)
+        self._steps = steps
+        self._sends_reports = False
+        self._mark_step = self._progress_step = 0
+        self._reports_a_mark = max(1, log.exchange.sessions.room.most_numbered // MARKS_A_WINDOW)
+
+    @property
+    def has_lost_reports(self) -> bool:
+        return self.next_report < self.kept.outbox.first
+
+    @property
+    def unsent_count(self) -> int:
+        return self.kept.outbox.end - self.next_report
+
+    def follow(self, kept: KeptSession) -> None:
+        self.kept, self._instruments = kept, self._log.exchange.instruments
+
+    def mark(self, *, sends_reports: bool) -> None:
+        """Logs a mark, unless the last one allows the next message."""
+        is_used_up = not sends_reports and self.next_outgoing - self._marked_from >= MOST_OWN_MESSAGES
+        if sends_reports != self._sends_reports or is_used_up:
+            self._sends_reports = sends_reports
+            self._mark_step = self._add_mark()
+
+    def _add_mark(self) -> int:
+        self._marked_from = self.next_outgoing
+        numbers = self._session.next_incoming, self.next_outgoing
+        return self._steps.add(SessionMark(self.kept.session_id, self.kept.connection, *numbers, self._sends_reports))
+
+    def take_own(self) -> int | None:
+        return self._take(sends_reports=False)
+
+    def take_report(self) -> Numbered | None:
+        outbox = self.kept.outbox
+        if not outbox.first <= self.next_report < outbox.end:
+            return None
+        is_due = self._sends_reports and self.next_outgoing - self._marked_from >= self._reports_a_mark
+        if is_due and self._progress_step <= self._steps.executed_count:
+            self._progress_step = self._add_mark()  # It tells the exchange that the earlier reports are sent.
+        number = self._take(sends_reports=True)
+        if number is None:
+            return None
+        self.next_report += 1
+        return self._numbered(number, self.next_report - 1)
+
+    def first_report(self, first: int, last: int, /) -> Numbered | None:
+        outbox = self.kept.outbox
+        if first < outbox.first_resendable:
+            raise ReportsLostError(REPORTS_LOST)
+        found = outbox.numbered_from(first)
+        return None if found is None or found[0] > last else self._numbered(*found)
+
+    def _take(self, *, sends_reports: bool) -> int | None:
+        self.mark(sends_reports=sends_reports)
+        if self._mark_step > self._steps.executed_count or self.next_outgoing >= self.kept.outbox.limit:
+            return None
+        self.next_outgoing += 1
+        return self.next_outgoing - 1
+
+    def _numbered(self, number: int, report_number: int) -> Numbered:
+        """The callers have checked that the report is kept."""
+        return self.reports.numbered(number, self.kept.outbox, report_number, self._instruments)

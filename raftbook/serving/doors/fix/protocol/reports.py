@@ -1,0 +1,389 @@
+"""Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
+
+A message follows from the outbox, so every node makes the same one, also for a resend. Only a route that the log does
+not have is known to one connection alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, final
+
+from raftbook.engine.sessions.outbox import Outbox
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.formats.fix.echoes import LABEL_PREFIX, Routes, fields_in, label_of
+from raftbook.formats.json.numbers import decimal_text
+from raftbook.serving.doors.fix.protocol import kinds, orders, tags
+from raftbook.serving.doors.fix.protocol.codec import (
+    SOH,
+    Field,
+    Numbered,
+    Outgoing,
+    encoded,
+    outgoing,
+    time_text,
+    written,
+)
+from raftbook.serving.doors.fix.protocol.executions import (
+    OTHER,
+    REJECTED,
+    REPLACED_TO_ZERO,
+    SIDE_VALUES,
+    STATUS,
+    STATUS_EXEC_ID,
+    ExecutionText,
+    as_filled,
+    is_execution,
+    is_filled_by_replace,
+    route_of,
+    status_of,
+)
+from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
+from raftbook.serving.doors.fix.protocol.orders import Named, Refusal
+from raftbook.serving.doors.fix.protocol.service import Reject
+from raftbook.vocabulary import codes
+from raftbook.vocabulary.cbor import HEAD_SIZES, NULL, UNSIGNED, CborReader
+from raftbook.vocabulary.command_bytes import decode_command
+from raftbook.vocabulary.commands import CancelAll, NewList, NewOrder
+from raftbook.vocabulary.event_bytes import decode_report, encode_plain
+from raftbook.vocabulary.events import OrderState, SessionReport
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import OrderStatus, Reason
+
+NO_ORDER: Final = "NONE"
+"""The OrderID (37) where there is no order."""
+LOOK_BACK: Final = 1_000
+"""How many reports are searched for an OrigClOrdID that the engine does not know."""
+_LONGEST_CHAIN: Final = 16
+_NOT_CURRENT: Final = "the request does not name the current ClOrdID of the order; send it again with this OrigClOrdID"
+_NOTHING_TRADED: Final[list[Field]] = [(tags.LEAVES_QTY, 0), (tags.CUM_QTY, 0), (tags.AVG_PX, 0)]
+_REJECTED_STATE: Final = written([(tags.ORD_STATUS, REJECTED), *_NOTHING_TRADED])
+_STATE_TAGS: Final = frozenset(
+    map(str, (tags.ORD_STATUS, tags.ORDER_QTY, tags.CASH_ORDER_QTY, tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX))
+)
+
+# The values of CxlRejResponseTo (434).
+_RESPONSE_TO: Final = {kinds.ORDER_CANCEL_REQUEST: 1, kinds.ORDER_CANCEL_REPLACE_REQUEST: 2}
+# The values of CxlRejReason (102).
+_TOO_LATE: Final = 0
+_UNKNOWN_ORDER: Final = 1
+_DUPLICATE: Final = 6
+# The values of MassCancelResponse (531) and MassCancelRejectReason (532).
+_MASS_CANCEL_REJECTED: Final = 0
+_NOT_SUPPORTED: Final = 0
+_UNKNOWN_SECURITY: Final = 1
+_RESPONSE: Final = 2
+"""A value of ListStatusType (429)."""
+_LIST_REJECTED: Final = 7
+"""A value of ListOrderStatus (431)."""
+_NO_SUCH_ORDER: Final = 5
+"""A value of OrdRejReason (103)."""
+
+_ORDER_REJECT_REASONS: Final[dict[str, int]] = {
+    Reason.UNKNOWN_SYMBOL: 1,
+    **dict.fromkeys((Reason.INSTRUMENT_HALTED, Reason.INSTRUMENT_CLOSED, Reason.INSTRUMENT_IN_AUCTION), 2),
+    Reason.INSTRUMENT_ENDED: 2,
+    **dict.fromkeys((Reason.INSUFFICIENT_FUNDS, Reason.TOO_MANY_OPEN_ORDERS, Reason.NOTIONAL_TOO_LARGE), 3),
+    Reason.EXPIRED: 4,
+    Reason.DUPLICATE_CLIENT_ORDER_ID: 6,
+    Reason.SUBMISSION_EXPIRED: 8,
+    Reason.INVALID_ORDER: 11,
+    **{reason: 13 for reason in Reason if reason.startswith(("quantity_", "display_quantity_"))},
+    orders.FORBIDDEN: 15,
+}
+"""OrdRejReason (103)."""
+
+
+@final
+class Reports:
+    """For the reports in the outbox of one session. A snapshot replaces the outbox, so each method takes it."""
+
+    __slots__ = ("_account", "_executions", "_filled", "_searched_end", "routes")
+
+    def __init__(self, kept: KeptSession) -> None:
+        self._account = kept.account
+        self.routes = Routes()
+        self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
+        self._filled: dict[int, int] = {}
+        """The orders that a replace has filled, with the number of that report. It covers those before the next."""
+        self._searched_end = 0
+
+    def numbered(
+        self, number: int, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
+    ) -> Numbered:
+        """The outbox must have this report."""
+        raw = outbox.raw(report_number)
+        if is_execution(raw):
+            body = self._executions.report(raw, instruments)
+            return Numbered(number, kinds.EXECUTION_REPORT, body, self._executions.time_ns)
+        report = decode_report(raw)
+        route, message = self._answer_in(report, outbox, report_number, instruments)
+        return Numbered(number, message.kind, encoded(route + message.body), report.timestamp)
+
+    def as_reported(self, order: OrderState, outbox: Outbox) -> OrderState:
+        """The order as this session knows it: filled, if a replace has filled it. It searches each report once."""
+        if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
+            return order
+        for number in range(max(self._searched_end, outbox.first), outbox.end):
+            raw = outbox.raw(number)
+            if REPLACED_TO_ZERO in raw:
+                report = decode_report(raw)
+                if report.order is not None and is_filled_by_replace(report):
+                    self._filled[report.order.order_id] = number
+        self._searched_end = outbox.end
+        if len(self._filled) > 2 * outbox.count:
+            self._filled = {order_id: at for order_id, at in self._filled.items() if at >= outbox.first}
+        return as_filled(order) if order.order_id in self._filled else order
+
+    def _answer_in(
+        self, report: SessionReport, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
+    ) -> tuple[str, Outgoing]:
+        """The route and the message of a report that is no execution."""
+        order = None if report.order is None else self.as_reported(report.order, outbox)
+        if report.note is None and report.command is None:
+            assert order is not None, "all other reports answer a copy of an order"
+            name, asked = report.name or order.client_order_id, order.client_order_id
+            route = self.routes.by_request.get(asked) or route_of(order, self.routes)
+            return route, status_report(order, report.timestamp, instruments[order.symbol], name, (), asked)
+        exec_id = f"{report.log_index}-{report.event_number}"
+        if report.command is not None and report.canceled_count is not None:
+            command = decode_command(report.command)
+            assert isinstance(command, CancelAll)
+            return self._route_of(report, report.name or ""), _mass_cancel_report(command, report, exec_id)
+        refused = _refused_in(report)
+        if isinstance(refused, Reject):
+            return self._route_of(report, refused.number), refused.message()
+        if refused.kind in _RESPONSE_TO and order is None and refused.order is None:
+            earlier = _last_report_of(refused.reference or "", outbox, report_number)
+            if earlier is not None and earlier.order is not None:
+                order = self.as_reported(earlier.order, outbox)
+                detail = _NOT_CURRENT if refused.reason == Reason.UNKNOWN_ORDER else refused.detail
+                refused = refused._replace(reference=earlier.name, detail=detail)
+        message = _refusal_report(refused, exec_id, report.timestamp, self._account, order, instruments)
+        request = refused.reference if refused.kind == kinds.NEW_ORDER_LIST else refused.named[0].client_order_id
+        route = self._route_of(report, request or "")
+        if not route and order is not None and refused.kind in _RESPONSE_TO:
+            route = route_of(order, self.routes)
+        return route, message
+
+    def _route_of(self, report: SessionReport, request: str | int) -> str:
+        """That of the request which the report answers. Its note or its new orders have it, or else the connection."""
+        label = None if report.note is None else label_in(report.note)
+        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # It has the label of the other order.
+        if report.command is not None and LABEL_PREFIX.encode() in report.command and not is_copy:
+            command = decode_command(report.command)
+            first = command.orders[0] if isinstance(command, NewList) else command
+            label = first.label if isinstance(first, NewOrder) else None
+        return self.routes.of_label(label) or self.routes.by_request.get(request, "")
+
+
+def messages_of(kept: KeptSession, instruments: Mapping[str, Instrument]) -> list[Outgoing]:
+    """All reports of the session as text."""
+    reports, outbox = Reports(kept), kept.outbox
+    found = [reports.numbered(0, outbox, number, instruments) for number in range(outbox.first, outbox.end)]
+    return [Outgoing(report.kind, report.body.decode("latin-1")) for report in found]
+
+
+def _last_report_of(name: str, outbox: Outbox, report_number: int) -> SessionReport | None:
+    """The last execution, before this report, of the order that `name` was meant for.
+
+    The engine does not find an order by a name that a replace has ended, or by that of a refused replace. The search
+    decodes few of the LOOK_BACK reports: those of one chain of requests.
+    """
+    oldest = max(outbox.first, report_number - LOOK_BACK)
+    recent = [outbox.raw(number) for number in range(report_number - 1, oldest - 1, -1)]
+    order: OrderState | None = None
+    marks, steps = _marks_of(name), 0
+    for raw in recent:
+        if marks[0] not in raw and marks[1] not in raw:
+            continue
+        steps += 1
+        if steps > _LONGEST_CHAIN:
+            return None
+        report = decode_report(raw)
+        if is_execution(raw):
+            order = report.order if name in (report.name, report.former_name) else None
+        elif report.note is not None or (report.command is not None and report.canceled_count is None):
+            refused = _refused_in(report)
+            if isinstance(refused, Refusal) and refused.kind in _RESPONSE_TO and refused.named[0][0] == name:
+                order, name = report.order, refused.reference or ""
+                marks = _marks_of(name)
+        if order is not None:
+            break
+    if order is None:
+        return None
+    mark = encode_plain(order.order_id) + encode_plain(order.client_order_id)
+    for raw in recent:
+        if mark in raw and is_execution(raw):
+            return decode_report(raw)
+    return None
+
+
+def _marks_of(name: str) -> tuple[bytes, bytes]:
+    """How the bytes of a report have this name: as a field, and in a note."""
+    return encode_plain(name), f"{SOH}{name}{SOH}{SOH}".encode()
+
+
+# --- Orders ----------------------------------------------------------------------------------------------------------
+
+
+def no_order_report(named: Named, account: str, time_ns: int, reason: str | None, more: Sequence[Field]) -> Outgoing:
+    """The answer to a question that has found no order."""
+    code = _NO_SUCH_ORDER if reason == Reason.UNKNOWN_ORDER else _ORDER_REJECT_REASONS.get(reason or "")
+    outcome = (tags.EXEC_ID, STATUS_EXEC_ID), (tags.EXEC_TYPE, STATUS)
+    end = (tags.ORD_REJ_REASON, code), (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, reason)
+    return _without_order(named, account, _REJECTED_STATE, [*outcome, *end, *more])
+
+
+def _without_order(named: Named, account: str, state: str, more: Sequence[Field]) -> Outgoing:
+    names: list[Field] = [
+        (tags.ORDER_ID, NO_ORDER),
+        (tags.CL_ORD_ID, named.client_order_id),
+        (tags.ACCOUNT, account),
+        (tags.SYMBOL, named.symbol),
+        (tags.SIDE, named.side),
+    ]
+    return Outgoing(kinds.EXECUTION_REPORT, written(names) + state + written(more))
+
+
+def status_report(
+    order: OrderState, time_ns: int, instrument: Instrument, name: str, more: Sequence[Field] = (), asked: str = ""
+) -> Outgoing:
+    """The order as it is, with its current ClOrdID. The request has named it as `asked`, and has the fields `more`."""
+    names: list[Field] = [(tags.CL_ORD_ID, name), (tags.ORIG_CL_ORD_ID, None if asked == name else asked)]
+    start = written([*names, (tags.EXEC_ID, STATUS_EXEC_ID), (tags.EXEC_TYPE, STATUS)])
+    end = written([(tags.TRANSACT_TIME, time_text(time_ns)), *more])
+    return Outgoing(kinds.EXECUTION_REPORT, start + ExecutionText().order(order, instrument).decode() + end)
+
+
+def _mass_cancel_report(command: CancelAll, report: SessionReport, exec_id: str) -> Outgoing:
+    scope = orders.ALL_ORDERS if command.symbol is None else orders.ONE_SYMBOL
+    return outgoing(
+        kinds.ORDER_MASS_CANCEL_REPORT,
+        (tags.CL_ORD_ID, report.name),
+        (tags.ORDER_ID, exec_id),
+        (tags.MASS_CANCEL_REQUEST_TYPE, scope),
+        (tags.MASS_CANCEL_RESPONSE, scope),
+        (tags.TOTAL_AFFECTED_ORDERS, report.canceled_count),
+        (tags.SYMBOL, command.symbol),
+        (tags.SIDE, None if command.side is None else SIDE_VALUES[command.side]),
+        (tags.TRANSACT_TIME, time_text(report.timestamp)),
+    )
+
+
+# --- Refusals --------------------------------------------------------------------------------------------------------
+
+
+def _refused_in(report: SessionReport) -> Refusal | Reject:
+    if report.note is not None:
+        return read_note(report.note)
+    assert report.command is not None
+    return _refusal_of(report.command, report.name or "", report.reason or "", report.detail)
+
+
+def _refusal_of(raw: bytes, name: str, reason: str, detail: str | None) -> Refusal:
+    """Of a request that has become this command. `name` is its ClOrdID.
+
+    Many cancels are refused, since their orders have traded. So the name of their order is read where it stands.
+    """
+    reader = CborReader(raw, HEAD_SIZES[raw[0]] + 1)
+    number = reader.head(UNSIGNED)
+    if number in (codes.CANCEL_ORDER, codes.REPLACE_ORDER):
+        reader.text_bytes()
+        original = CborReader(raw, reader.at + 1).text_bytes().decode() if raw[reader.at] == NULL else None
+        kind = kinds.ORDER_CANCEL_REQUEST if number == codes.CANCEL_ORDER else kinds.ORDER_CANCEL_REPLACE_REQUEST
+        return Refusal(kind, (Named(name),), original, reason, detail)
+    command = decode_command(raw)
+    if isinstance(command, NewOrder):
+        amount = command.spend or command.proceeds
+        tag, size = (tags.ORDER_QTY, command.quantity) if amount is None else (tags.CASH_ORDER_QTY, amount)
+        echo = [(str(tag), decimal_text(size.mantissa, size.decimals))]
+        order = Named(command.client_order_id, command.symbol, SIDE_VALUES[command.side])
+        return Refusal(kinds.NEW_ORDER_SINGLE, (order,), label_of(echo), reason, detail)
+    if isinstance(command, NewList):
+        named = tuple([Named(one.client_order_id, one.symbol, SIDE_VALUES[one.side]) for one in command.orders])
+        return Refusal(kinds.NEW_ORDER_LIST, named, command.client_list_id, reason, detail)
+    assert isinstance(command, CancelAll), "FIX has no other requests"
+    named = (Named(name, command.symbol, None if command.side is None else SIDE_VALUES[command.side]),)
+    scope = orders.ALL_ORDERS if command.symbol is None else orders.ONE_SYMBOL
+    return Refusal(kinds.ORDER_MASS_CANCEL_REQUEST, named, scope, reason, detail)
+
+
+def _refusal_report(
+    refusal: Refusal,
+    exec_id: str,
+    time_ns: int,
+    account: str,
+    order: OrderState | None,
+    instruments: Mapping[str, Instrument],
+) -> Outgoing:
+    """`order` is the one that a cancel or replace names, or that has the ClOrdID of a new order already."""
+    text = refusal.reason if refusal.detail is None else f"{refusal.reason}: {refusal.detail}"
+    end = (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, text)
+    if refusal.kind == kinds.ORDER_MASS_CANCEL_REQUEST:
+        return outgoing(kinds.ORDER_MASS_CANCEL_REPORT, *_mass_cancel_reject(refusal, exec_id), *end)
+    if refusal.kind in _RESPONSE_TO:
+        return outgoing(kinds.ORDER_CANCEL_REJECT, *_cancel_reject(refusal, order), (tags.ACCOUNT, account), *end)
+    code = (tags.ORD_REJ_REASON, _ORDER_REJECT_REASONS.get(refusal.reason, OTHER))
+    if refusal.kind == kinds.NEW_ORDER_LIST:
+        return _list_reject(refusal, code, time_ns, text)
+    if order is not None and refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID:
+        texts = ExecutionText().order(order, instruments[order.symbol]).decode().split(SOH)
+        state = "".join([text + SOH for text in texts if text.partition("=")[0] in _STATE_TAGS])
+    else:
+        echo = [f"{tag}={value}{SOH}" for tag, value in fields_in(refusal.reference) if tag in _STATE_TAGS]
+        state = "".join(echo) + _REJECTED_STATE
+    outcome = (tags.EXEC_ID, exec_id), (tags.EXEC_TYPE, REJECTED), code
+    return _without_order(refusal.named[0], account, state, [*outcome, *end])
+
+
+def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outgoing:
+    """One ListStatus for all its orders, since a report has one MsgSeqNum."""
+    zeros = [(tag, 0) for tag in (tags.LEAVES_QTY, tags.CXL_QTY, tags.AVG_PX)]
+    of_each: list[Field] = [(tags.CUM_QTY, 0), (tags.ORD_STATUS, REJECTED), *zeros, code]
+    return outgoing(
+        kinds.LIST_STATUS,
+        (tags.LIST_ID, refusal.reference),
+        (tags.LIST_STATUS_TYPE, _RESPONSE),
+        (tags.NO_RPTS, 1),
+        (tags.LIST_ORDER_STATUS, _LIST_REJECTED),
+        (tags.RPT_SEQ, 1),
+        (tags.LIST_STATUS_TEXT, text),
+        (tags.TRANSACT_TIME, time_text(time_ns)),
+        (tags.TOT_NO_ORDERS, len(refusal.named)),
+        (tags.NO_ORDERS, len(refusal.named)),
+        *[field for named in refusal.named for field in [(tags.CL_ORD_ID, named.client_order_id), *of_each]],
+    )
+
+
+def id_and_status(order: OrderState) -> tuple[str, str]:
+    return str(order.order_id), status_of(order)
+
+
+def _cancel_reject(refusal: Refusal, order: OrderState | None) -> list[Field]:
+    reason = _DUPLICATE if refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID else OTHER
+    if refusal.reason == Reason.UNKNOWN_ORDER:
+        reason = _UNKNOWN_ORDER if order is None else OTHER if order.leaves_quantity else _TOO_LATE
+    order_id, status = (refusal.order or (NO_ORDER, REJECTED)) if order is None else id_and_status(order)
+    return [
+        (tags.ORDER_ID, order_id),
+        (tags.CL_ORD_ID, refusal.named[0].client_order_id),
+        (tags.ORIG_CL_ORD_ID, refusal.reference),
+        (tags.ORD_STATUS, status),
+        (tags.CXL_REJ_RESPONSE_TO, _RESPONSE_TO[refusal.kind]),
+        (tags.CXL_REJ_REASON, reason),
+    ]
+
+
+def _mass_cancel_reject(refusal: Refusal, exec_id: str) -> list[Field]:
+    named = refusal.named[0]
+    reason = OTHER if refusal.reference in (orders.ONE_SYMBOL, orders.ALL_ORDERS) else _NOT_SUPPORTED
+    return [
+        (tags.CL_ORD_ID, named.client_order_id),
+        (tags.ORDER_ID, exec_id),
+        (tags.MASS_CANCEL_REQUEST_TYPE, refusal.reference),
+        (tags.MASS_CANCEL_RESPONSE, _MASS_CANCEL_REJECTED),
+        (tags.MASS_CANCEL_REJECT_REASON, _UNKNOWN_SECURITY if refusal.reason == Reason.UNKNOWN_SYMBOL else reason),
+        (tags.SYMBOL, named.symbol),
+        (tags.SIDE, named.side),
+    ]

@@ -1,0 +1,584 @@
+"""The rules of a FIX session, for one connection. Bytes and time go in, and bytes come out.
+
+    session.receive(data)
+    socket.write(session.poll(now, has_room=True))
+    if logon := session.take_logon():
+        session.accept(now, service, numbering)        # or `refuse`; now or later
+
+Poll again after every other call, at `due_at_s`, and when the socket has room again. All writing happens in `poll`, so
+nothing overtakes a resend. The next message is handled only when all own messages are written. So answers keep the
+order of their requests, and a client that does not read cannot fill the memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from functools import partial
+from math import inf
+from typing import Final, NamedTuple
+
+from raftbook.formats.fix.echoes import route_back
+from raftbook.serving.doors.fix.protocol import kinds, tags
+from raftbook.serving.doors.fix.protocol.codec import (
+    MAX_MESSAGE_BYTES,
+    SECOND_NS,
+    VERSION,
+    WRONG_COMP_ID,
+    WRONG_KIND,
+    WRONG_TIME,
+    WRONG_VALUE,
+    FieldError,
+    GarbledError,
+    Message,
+    Outgoing,
+    Reader,
+    TooLongError,
+    digits_of,
+    encoded,
+    framed_bytes,
+    outgoing,
+    parse,
+    time_text,
+    written,
+)
+from raftbook.serving.doors.fix.protocol.logon import Logon, Purpose, purpose_of, read_logon
+from raftbook.serving.doors.fix.protocol.orders import ORDER_KINDS
+from raftbook.serving.doors.fix.protocol.service import (
+    UNSUPPORTED_KIND,
+    Numbering,
+    OwnNumbers,
+    Reject,
+    ReportsLostError,
+    Service,
+)
+
+MAX_CLOCK_DIFFERENCE_S: Final = 120
+MAX_EARLY_MESSAGES: Final = 1_000
+MAX_EARLY_BYTES: Final = 1 << 20
+"""Further early messages are dropped. They come again, since the ResendRequest has no end."""
+TEST_AFTER_HEARTBEATS: Final = 1.5
+"""A silent client gets a TestRequest after so many intervals, and has one more to answer it."""
+RESEND_WAIT_S: Final = 1.0
+"""How long new reports wait for a ResendRequest. Some engines would pass them on twice: early, and in the resend."""
+STEPS_A_POLL: Final = 128
+BYTES_A_POLL: Final = 64 << 10
+"""A poll ends after either, so that other connections get their turn."""
+
+_MAX_KIND_CHARACTERS: Final = 8
+_ANSWERED: Final = ""
+"""Stands for an early message that was answered at once."""
+_LOGOUT: Final = parse("35=5\x01")
+"""Held in place of the next message, so that our Logout waits for the answers before it."""
+_MAX_NOTE_CHARACTERS: Final = 200
+_PURPOSES: Final = {
+    **dict.fromkeys((*ORDER_KINDS, kinds.ORDER_STATUS_REQUEST, kinds.ORDER_MASS_STATUS_REQUEST), Purpose.TRADING),
+    **dict.fromkeys((kinds.MARKET_DATA_REQUEST, kinds.SECURITY_STATUS_REQUEST), Purpose.MARKET_DATA),
+}
+"""Which session takes a message that another one does not."""
+
+
+class Now(NamedTuple):
+    """Timeouts follow a monotonic clock, and SendingTime the wall clock."""
+
+    monotonic_s: float
+    wall_ns: int
+
+
+# The states of a session. To read a member of an enum would take five times as long.
+_NEW: Final = 0
+_DECIDING: Final = 1
+"""A Logon waits for `accept` or `refuse`."""
+_OPEN: Final = 2
+_LEAVING: Final = 3
+"""A Logout waits to be written."""
+_CLOSED: Final = 4
+
+
+def too_low(expected: int, received: int) -> str:
+    """Engines look for these words in a Logout."""
+    return f"MsgSeqNum too low, expecting {expected} but received {received}"
+
+
+def _sending_time(message: Message, since_ns: int, now_ns: int) -> int:
+    """Of a message that has arrived between these two times. Raises FieldError."""
+    sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
+    if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
+        problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
+        raise FieldError(tags.SENDING_TIME, WRONG_TIME, problem)
+    return sent_ns
+
+
+def _routed(message: Outgoing | Iterator[Outgoing], route: str) -> Outgoing | Iterator[Outgoing]:
+    if isinstance(message, Outgoing):
+        return _with_route(route, message)
+    return map(partial(_with_route, route), message)
+
+
+def _with_route(route: str, message: Outgoing) -> Outgoing:
+    """Of the messages about the session itself, only a Reject concerns a third party."""
+    is_of_session = message.kind in (kinds.HEARTBEAT, kinds.RESEND_REQUEST, kinds.LOGOUT)
+    return message if is_of_session else Outgoing(message.kind, route + message.body)
+
+
+def _is_kind(text: str) -> bool:
+    return len(text) <= _MAX_KIND_CHARACTERS and text.isalnum() and text.isascii()
+
+
+class Session:
+    """`comp_id` is that of the cluster. A Logon must be accepted within `logon_timeout_s`."""
+
+    def __init__(self, comp_id: str, logon_timeout_s: float, now: Now) -> None:
+        self.next_incoming = 1
+        self.due_at_s = now.monotonic_s + logon_timeout_s
+        """When to poll again if nothing else happens."""
+        self.end_reason = ""
+        self.has_logged_out = False
+        """Whether it has written a Logout."""
+        self.has_refused_logon = False
+        self.notes: list[str] = []
+        """What the operator should know about the client. The owner empties the list."""
+        self.backlog_bytes = 0
+        """Of the own messages that wait."""
+        self.route = ""
+        """While a message is handled: the fields of the header that take its answers back to a third party."""
+        self._comp_id = comp_id
+        self._logon_timeout_s = logon_timeout_s
+        self._now = now
+        self._state: int = _NEW
+        self._logon_ends_at_s = self.due_at_s
+        self._logon: Logon | None = None
+        self._is_logon_taken = True
+        self._sender = self._target = ""
+        self._comp_ids = b""
+        """The two fields, as the messages of this side have them."""
+        self._time_text = b""
+        """The SendingTime of this poll, once it has written a message."""
+        self._service: Service | None = None
+        self._numbering: Numbering = OwnNumbers()
+        # Reading.
+        self._reader = Reader()
+        self._held: Message | None = None
+        """The next message. It waits while reading is paused."""
+        self._is_held_early = False
+        self._logout_reason = ""
+        self._has_read_all = True
+        self._unread_since_ns = now.wall_ns
+        self._early: dict[int, str] = {}
+        self._early_bytes = 0
+        self._asked_up_to = 0
+        # Writing.
+        self._own: deque[Outgoing | Iterator[Outgoing]] = deque()
+        self._resend = range(0)
+        self._reports_at_s = -inf
+        # Silence.
+        self._heartbeat_s = inf
+        self._sent_at_s = self._heard_at_s = now.monotonic_s
+        self._tested_at_s: float | None = None
+
+    # What the owner calls.
+
+    @property
+    def is_closed(self) -> bool:
+        """Then write what `poll` has returned, and close the connection."""
+        return self._state == _CLOSED
+
+    @property
+    def names(self) -> dict[str, str]:
+        """The CompIDs of the Logon, also of a refused one."""
+        return {"sender": self._sender, "target": self._target} if self._sender else {}
+
+    @property
+    def wants_input(self) -> bool:
+        return self._reader.unread_bytes < MAX_MESSAGE_BYTES
+
+    @property
+    def held_bytes(self) -> int:
+        """What it keeps of the client's bytes."""
+        return self._reader.unread_bytes + self._early_bytes + (0 if self._held is None else len(self._held.body))
+
+    def receive(self, data: bytes) -> None:
+        if self._state not in (_LEAVING, _CLOSED):
+            self._reader.feed(data)
+
+    def poll(self, now: Now, *, has_room: bool = True) -> bytes:
+        """Does what can be done now, and returns the bytes to write. Without room, it returns none."""
+        self._now, self._time_text = now, b""
+        if self._has_read_all:
+            self._unread_since_ns = now.wall_ns
+        out: list[bytes] = []
+        size = 0
+        self.due_at_s = now.monotonic_s
+        for _ in range(STEPS_A_POLL):
+            data = self._write_next() if has_room else b""
+            if data:
+                out.append(data)
+                size += len(data)
+            if not (self._read_next() or data or self._mind_timers()):
+                self.due_at_s = self._next_timer_s()
+                break
+            if size >= BYTES_A_POLL:
+                break
+        return b"".join(out)
+
+    def take_logon(self) -> Logon | None:
+        """Returns each Logon once. Another one comes if the client resets the numbers within the connection."""
+        is_new = self._state == _DECIDING and not self._is_logon_taken
+        self._is_logon_taken = True
+        return self._logon if is_new else None
+
+    def accept(
+        self, now: Now, service: Service, numbering: Numbering, expected: int = 1, *, awaits_resend: bool = False
+    ) -> None:
+        """Answers the Logon, unless the session has ended. `expected` is the number that the Logon should have had.
+
+        Set `awaits_resend` if the last connection ended without Logout, and the Logon does not reset the numbers.
+        """
+        logon = self._logon
+        if self._state != _DECIDING or logon is None:
+            return
+        assert logon.number >= expected, "a Logon with a number that is too low is refused"
+        self._state, self._service, self._numbering = _OPEN, service, numbering
+        self._heartbeat_s, self._heard_at_s = float(logon.heartbeat_s), now.monotonic_s
+        self._reports_at_s = now.monotonic_s + RESEND_WAIT_S if awaits_resend else -inf
+        self._early, self._early_bytes, self._asked_up_to = {}, 0, 0
+        answer = outgoing(
+            kinds.LOGON,
+            (tags.ENCRYPT_METHOD, 0),
+            (tags.HEART_BT_INT, logon.heartbeat_s),
+            (tags.RESET_SEQ_NUM_FLAG, "Y" if logon.has_reset_flag else None),
+        )
+        self._put_first(answer)
+        self.next_incoming = expected
+        if logon.number == expected:
+            self.next_incoming += 1
+        else:
+            self._keep_early(logon.number, _ANSWERED)
+
+    def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
+        """Refuses the Logon. With `logout_number`, the client always gets a Logout, which has this number.
+
+        Otherwise a client that continues a session gets none: its engine would count it, and skip a report.
+        """
+        if self._state == _DECIDING and self._logon is not None:
+            self._refuse(reason, logout_number or (1 if self._logon.number == 1 else None))
+
+    def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
+        """Queues an own message. Those of an iterator are made when their turn comes. A Logout ends the session."""
+        if self._state in (_OPEN, _DECIDING):
+            message = _routed(message, self.route) if self.route else message
+            self._own.append(message)
+            self.backlog_bytes += len(message.body) if isinstance(message, Outgoing) else 0
+
+    def log_out(self, reason: str) -> None:
+        """Writes the own messages that wait, and a Logout. Then the session ends."""
+        if self._state == _OPEN:
+            self._leave(reason, reason)
+        elif self._state != _LEAVING:
+            self.close(reason)
+
+    def close(self, reason: str) -> None:
+        """Ends the session at once, without Logout."""
+        self.end_reason = self.end_reason or reason
+        self._state, self._service, self._held, self._resend = _CLOSED, None, None, range(0)
+        self._numbering, self._reader = OwnNumbers(), Reader()
+        self._own.clear()
+        self._early.clear()
+        self.backlog_bytes = self._early_bytes = 0
+
+    def _leave(self, reason: str, text: str | None) -> None:
+        self.send(outgoing(kinds.LOGOUT, (tags.TEXT, text)))
+        self._state, self.end_reason = _LEAVING, reason
+
+    def _refuse(self, reason: str, logout_number: int | None) -> None:
+        self.has_refused_logon = True
+        if self._service is None:
+            if logout_number is None:
+                self.close(reason)
+                return
+            self._numbering = OwnNumbers(logout_number)
+        self._leave(reason, reason)
+
+    # Writing.
+
+    def _write_next(self) -> bytes:
+        if self._state not in (_OPEN, _LEAVING):
+            return b""
+        if self._resend:
+            return self._resend_next()
+        own = self._next_own() if self._own else None
+        if own is None:
+            report = self._numbering.take_report() if self._now.monotonic_s >= self._reports_at_s else None
+            return b"" if report is None else self._framed(report.number, report.kind, report.body)
+        number = self._numbering.take_own()
+        if number is None:
+            return b""
+        self._own.popleft()
+        self.backlog_bytes -= len(own.body)
+        if own.kind == kinds.LOGOUT:
+            self.has_logged_out = True
+            self.close("the service sent a Logout")
+        return self._framed(number, own.kind, encoded(own.body))
+
+    def _next_own(self) -> Outgoing | None:
+        while self._own:
+            first = self._own[0]
+            if isinstance(first, Outgoing):
+                return first
+            if (made := next(first, None)) is None:
+                self._own.popleft()
+            else:
+                self._put_first(made)
+        return None
+
+    def _put_first(self, message: Outgoing) -> None:
+        self._own.appendleft(message)
+        self.backlog_bytes += len(message.body)
+
+    def _resend_next(self) -> bytes:
+        """One report, or one gap fill for all up to the next report."""
+        first, stop = self._resend.start, self._resend.stop
+        try:
+            report = self._numbering.first_report(first, stop - 1)
+        except ReportsLostError as error:
+            self._resend = range(0)
+            self.log_out(str(error))
+            return self._write_next()
+        if report is not None and report.number == first:
+            kind, body, made_at_ns, after = report.kind, report.body, report.made_at_ns, first + 1
+        else:
+            made_at_ns, after = self._now.wall_ns, stop if report is None else report.number
+            kind, body = kinds.SEQUENCE_RESET, encoded(written([(tags.GAP_FILL_FLAG, "Y"), (tags.NEW_SEQ_NO, after)]))
+        self._resend, self._reports_at_s = range(after, stop), -inf
+        # Engines refuse an OrigSendingTime after the SendingTime, and log time may be ahead of this clock.
+        first_time = time_text(min(made_at_ns, self._now.wall_ns))
+        more_header = written([(tags.POSS_DUP_FLAG, "Y"), (tags.ORIG_SENDING_TIME, first_time)])
+        return self._framed(first, kind, encoded(more_header) + body)
+
+    def _framed(self, number: int, kind: str, body: bytes) -> bytes:
+        if not self._time_text:
+            self._sent_at_s, self._time_text = self._now.monotonic_s, time_text(self._now.wall_ns).encode()
+        return framed_bytes(
+            b"35=%b\x01%b"  # MsgType
+            b"34=%b\x01"  # MsgSeqNum
+            b"52=%b\x01%b" % (kind.encode(), self._comp_ids, digits_of(number), self._time_text, body)  # SendingTime
+        )
+
+    # Timers.
+
+    def _mind_timers(self) -> bool:
+        """Returns whether one was due."""
+        now_s = self._now.monotonic_s
+        if self._state in (_NEW, _DECIDING) and now_s >= self._logon_ends_at_s:
+            self.close(f"no Logon was accepted within {self._logon_timeout_s:g} s")
+        elif self._state != _OPEN:
+            return False
+        elif now_s >= self._silence_ends_at_s():
+            if self._tested_at_s is None:
+                self._tested_at_s = now_s
+                self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, time_text(self._now.wall_ns))))
+            else:
+                self.close("the client did not answer a TestRequest")
+        elif now_s >= self._heartbeat_at_s():
+            self.send(outgoing(kinds.HEARTBEAT))
+        else:
+            return False
+        return True
+
+    def _silence_ends_at_s(self) -> float:
+        if self._tested_at_s is None:
+            return self._heard_at_s + TEST_AFTER_HEARTBEATS * self._heartbeat_s
+        return self._tested_at_s + self._heartbeat_s
+
+    def _heartbeat_at_s(self) -> float:
+        return inf if self._own or self._resend else self._sent_at_s + self._heartbeat_s
+
+    def _next_timer_s(self) -> float:
+        if self._state != _OPEN:
+            return self._logon_ends_at_s if self._state in (_NEW, _DECIDING) else inf
+        reports_at_s = self._reports_at_s if self._reports_at_s > self._now.monotonic_s else inf
+        return min(self._silence_ends_at_s(), self._heartbeat_at_s(), reports_at_s)
+
+    # Reading.
+
+    def _read_next(self) -> bool:
+        """Returns whether it got further."""
+        if self._state not in (_NEW, _OPEN):
+            return False
+        try:
+            message = self._held = self._held or self._next_message()
+        except (GarbledError, TooLongError) as error:
+            if isinstance(error, TooLongError):
+                self.close(str(error))
+            elif self._state == _NEW:
+                self.close(f"{error}; check that the client speaks FIX, and uses TLS only if the node does")
+            else:
+                self.notes.append(f"bytes were ignored: {error}")
+            return True
+        self._has_read_all = message is None
+        if message is None:
+            return False
+        self._heard_at_s, self._tested_at_s = self._now.monotonic_s, None  # So a pause is no silence of the client.
+        service = self._service
+        if service is not None and (self._own or self._resend or not service.may_take(message)):
+            return False
+        self._held = None
+        if service is None:
+            self._take_first(message)
+        elif message is _LOGOUT:
+            self.log_out(self._logout_reason)
+        else:
+            self.route = route_back(message.fields()) if message.has_rare_fields() else ""
+            self._take(message, service)
+            self.route = ""
+        return True
+
+    def _next_message(self) -> Message | None:
+        body: str | None = None
+        while self._early and (body := self._early.pop(self.next_incoming, None)) == _ANSWERED:
+            self.next_incoming, body = self.next_incoming + 1, None
+        self._is_held_early = body is not None
+        if body is None:
+            return self._reader.read()
+        self._early_bytes -= len(body)
+        return parse(body)
+
+    def _take_first(self, message: Message) -> None:
+        if message.kind != kinds.LOGON:
+            self.close("the first message is not a Logon")
+            return
+        is_told = False
+        try:
+            self._sender, self._target = message.name(tags.SENDER_COMP_ID), message.name(tags.TARGET_COMP_ID)
+            comp_ids = written([(tags.SENDER_COMP_ID, self._target), (tags.TARGET_COMP_ID, self._sender)])
+            self._comp_ids = encoded(comp_ids)
+            is_told = purpose_of(self._target, self._comp_id) is Purpose.MARKET_DATA
+            is_told = is_told or message.whole(tags.MSG_SEQ_NUM) == 1
+            self._decide(read_logon(message, self._comp_id))
+            _sending_time(message, self._now.wall_ns, self._now.wall_ns)
+        except FieldError as error:
+            self._state = _DECIDING
+            self._refuse(f"Logon refused: {error}", 1 if is_told else None)
+
+    def _decide(self, logon: Logon) -> None:
+        self._state, self._logon, self._is_logon_taken = _DECIDING, logon, False
+        if self._service is not None:
+            self._logon_ends_at_s = self._now.monotonic_s + self._logon_timeout_s
+
+    def _take(self, message: Message, service: Service) -> None:
+        if message.version != VERSION:
+            self.log_out(f"Incorrect BeginString; expected {VERSION}")
+            return
+        try:
+            number = message.whole(tags.MSG_SEQ_NUM)
+        except FieldError as error:
+            self.log_out(str(error))
+            return
+        is_reset = message.kind == kinds.SEQUENCE_RESET and message.unchecked(tags.GAP_FILL_FLAG) in (None, "N")
+        expected = self.next_incoming
+        if number == expected and not is_reset:
+            self.next_incoming += 1  # A rejected message counts too.
+        try:
+            if not self._is_held_early:
+                self._check_header(message)
+            if is_reset:
+                self._skip_to(message.whole(tags.NEW_SEQ_NO))
+            elif message.kind == kinds.LOGON and message.flag(tags.RESET_SEQ_NUM_FLAG):
+                self._take_reset(message)
+            elif number == expected:
+                self._take_in_order(message, number, service)
+            elif number > expected:
+                self._take_early(message, number)
+            elif not message.flag(tags.POSS_DUP_FLAG):
+                self.log_out(too_low(expected, number))
+        except FieldError as error:
+            kind = message.kind if _is_kind(message.kind) else message.kind[:1]
+            reject = Reject(max(number, 0), kind, error.tag, error.reason, str(error))
+            if error.reason in (WRONG_COMP_ID, WRONG_TIME) and number == expected:
+                service.reject(reject, self.next_incoming)  # The message has counted, so its Reject must not be lost.
+                self._held, self._logout_reason = _LOGOUT, reject.text
+            elif error.reason in (WRONG_COMP_ID, WRONG_TIME):
+                self.send(reject.message())
+                self.log_out(reject.text)
+            elif number > expected and not is_reset:
+                self._ask_for_resend(number)  # It is rejected when it comes again, in its turn.
+            else:
+                service.reject(reject, self.next_incoming)
+
+    def _check_header(self, message: Message) -> None:
+        if message.text(tags.SENDER_COMP_ID) != self._sender:
+            raise FieldError(tags.SENDER_COMP_ID, WRONG_COMP_ID, f"must be {self._sender}, as in the Logon")
+        if message.text(tags.TARGET_COMP_ID) != self._target:
+            raise FieldError(tags.TARGET_COMP_ID, WRONG_COMP_ID, f"must be {self._target}, as in the Logon")
+        sent_ns = _sending_time(message, self._unread_since_ns, self._now.wall_ns)
+        is_resent = message.flag(tags.POSS_DUP_FLAG) and message.kind != kinds.SEQUENCE_RESET
+        if is_resent and message.time(tags.ORIG_SENDING_TIME) > sent_ns:
+            raise FieldError(tags.ORIG_SENDING_TIME, WRONG_TIME, "is later than SendingTime (52)")
+
+    def _take_reset(self, message: Message) -> None:
+        try:
+            self._decide(read_logon(message, self._comp_id))
+        except FieldError as error:
+            self.log_out(f"Logon refused: {error}")
+
+    def _take_in_order(self, message: Message, number: int, service: Service) -> None:
+        kind = message.kind
+        if kind == kinds.TEST_REQUEST:
+            self.send(outgoing(kinds.HEARTBEAT, (tags.TEST_REQ_ID, message.name(tags.TEST_REQ_ID))))
+        elif kind == kinds.RESEND_REQUEST:
+            self._begin_resend(message)
+        elif kind == kinds.SEQUENCE_RESET:
+            message.flag(tags.GAP_FILL_FLAG)
+            self._skip_to(message.whole(tags.NEW_SEQ_NO))
+        elif kind == kinds.LOGOUT:
+            self._leave("the client logged out", None)
+        elif kind == kinds.LOGON:
+            self.log_out("this session is logged on already; to reset its numbers, send a Logon with 141=Y")
+        elif kind in (kinds.REJECT, kinds.BUSINESS_MESSAGE_REJECT):
+            told = f"{message.unchecked(tags.REF_SEQ_NUM) or '?'}: {message.unchecked(tags.TEXT) or 'no text'}"
+            self.notes.append(f"the client rejected message {told[:_MAX_NOTE_CHARACTERS]}")
+        elif not _is_kind(kind):
+            raise FieldError(tags.MSG_TYPE, WRONG_KIND, "is not a valid MsgType")
+        elif kind != kinds.HEARTBEAT and not service.take(message, self.next_incoming):
+            text = f"a session with {self._target} does not take MsgType {kind}"
+            if kind in _PURPOSES:
+                text += f"; send it to {self._comp_id}{_PURPOSES[kind].value}"
+            service.reject(Reject(number, kind, None, UNSUPPORTED_KIND, text), self.next_incoming)
+
+    def _take_early(self, message: Message, number: int) -> None:
+        if message.kind == kinds.LOGOUT:
+            self._leave("the client logged out", None)
+        elif message.kind == kinds.RESEND_REQUEST:
+            self._begin_resend(message)  # Otherwise both sides could wait for each other.
+            self._keep_early(number, _ANSWERED)
+        else:
+            self._keep_early(number, message.body)
+
+    def _keep_early(self, number: int, body: str) -> None:
+        has_room = len(self._early) < MAX_EARLY_MESSAGES and self._early_bytes + len(body) <= MAX_EARLY_BYTES
+        if has_room and number not in self._early:
+            self._early[number] = body
+            self._early_bytes += len(body)
+        self._ask_for_resend(number)
+
+    def _ask_for_resend(self, number: int) -> None:
+        """Asks once for each gap. `number` is that of the message after it."""
+        if self.next_incoming > self._asked_up_to:
+            self._asked_up_to = number
+            self.send(outgoing(kinds.RESEND_REQUEST, (tags.BEGIN_SEQ_NO, self.next_incoming), (tags.END_SEQ_NO, 0)))
+
+    def _skip_to(self, number: int) -> None:
+        if number < self.next_incoming:
+            raise FieldError(tags.NEW_SEQ_NO, WRONG_VALUE, f"must be at least {self.next_incoming}")
+        self.next_incoming = number
+        for skipped in [early for early in self._early if early < number]:
+            self._early_bytes -= len(self._early.pop(skipped))
+
+    def _begin_resend(self, message: Message) -> None:
+        first, last = message.whole(tags.BEGIN_SEQ_NO), message.whole(tags.END_SEQ_NO)
+        latest = self._numbering.next_outgoing - 1
+        if not 1 <= first <= latest:
+            raise FieldError(tags.BEGIN_SEQ_NO, WRONG_VALUE, f"must be from 1 to {latest}, the last number sent")
+        if last != 0 and last < first:
+            raise FieldError(tags.END_SEQ_NO, WRONG_VALUE, "must be 0, or at least BeginSeqNo (7)")
+        self._resend = range(first, min(last or latest, latest) + 1)

@@ -1,0 +1,172 @@
+"""Answers questions about the orders of an account. The answers are own messages, so they are never resent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.formats.fix.echoes import route_back, short_label
+from raftbook.formats.fix.fields import problem_with_assets
+from raftbook.formats.json.numbers import decimal_text
+from raftbook.serving.doors.fix.protocol import orders, tags
+from raftbook.serving.doors.fix.protocol.codec import Field, Message, Outgoing, time_text
+from raftbook.serving.doors.fix.protocol.orders import Named, OrderRequest, Refusal, refusal_of
+from raftbook.serving.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import Number, OrderStatus, OrderType, Reason, TimeInForce
+
+_NO_SYMBOL: Final = "[N/A]"
+_UNDISCLOSED: Final = "7"
+"""A value of Side (54)."""
+_MASS_STATUS_TYPES: Final = "12345678"
+_MAX_ID_DIGITS: Final = 18
+
+
+def order_status(message: Message, exchange: Exchange, kept: KeptSession, reports: Reports) -> Outgoing:
+    """The answer to an OrderStatusRequest. OrderID (37) counts before ClOrdID (11). Raises FieldError."""
+    more = [(tags.ORD_STATUS_REQ_ID, _optional(message, tags.ORD_STATUS_REQ_ID))]
+    order_id = _optional(message, tags.ORDER_ID)
+    name = message.name(tags.CL_ORD_ID) if order_id is None else _optional(message, tags.CL_ORD_ID)
+    named = Named(name or "", _optional(message, tags.SYMBOL) or _NO_SYMBOL, orders.side_of(message) or _UNDISCLOSED)
+    if order_id is not None and order_id.isdecimal() and len(order_id) <= _MAX_ID_DIGITS:
+        order = exchange.order(int(order_id))
+    elif (known_id := exchange.sessions.order_id_of(kept, named.client_order_id)) is not None:
+        order = exchange.order(known_id)
+    else:
+        order = exchange.order_by_client_id(kept.account, named.client_order_id)
+    if _is_for_other(message, kept):
+        return no_order_report(named, kept.account, exchange.time, orders.FORBIDDEN, more)
+    if order is None or order.account != kept.account:
+        return no_order_report(named, kept.account, exchange.time, Reason.UNKNOWN_ORDER, more)
+    order, instrument = reports.as_reported(order, kept.outbox), exchange.instruments[order.symbol]
+    asked = named.client_order_id if order_id is None else ""
+    return status_report(order, exchange.time, instrument, _name(order, exchange), more, asked)
+
+
+def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iterator[Outgoing]:
+    """The answers to an OrderMassStatusRequest, as the orders are now. Raises FieldError at once."""
+    request = (tags.MASS_STATUS_REQ_ID, message.name(tags.MASS_STATUS_REQ_ID))
+    scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
+    symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
+    reason: str | None = None
+    if _is_for_other(message, kept):
+        reason = orders.FORBIDDEN
+    elif scope not in (orders.ONE_SYMBOL, orders.ALL_ORDERS) or not (side is None or side in orders.SIDES):
+        reason = Reason.INVALID_ORDER
+    elif symbol is not None and symbol not in exchange.instruments:
+        reason = Reason.UNKNOWN_SYMBOL
+    live = [] if reason else exchange.orders(kept.account, symbol, orders.SIDES.get(side or ""))
+    found = [(order, exchange.instruments[order.symbol], _name(order, exchange)) for order in live]
+    time_ns = exchange.time
+
+    def more(place: int) -> list[Field]:
+        is_last = place == len(found)
+        return [request, (tags.TOT_NUM_REPORTS, len(found)), (tags.LAST_RPT_REQUESTED, "Y" if is_last else None)]
+
+    if not found:
+        return iter([no_order_report(Named("", _NO_SYMBOL, _UNDISCLOSED), kept.account, time_ns, reason, more(0))])
+    return (
+        status_report(order, time_ns, instrument, name, more(place))
+        for place, (order, instrument, name) in enumerate(found, 1)
+    )
+
+
+def with_order(refusal: Refusal, exchange: Exchange, session_id: int, reports: Reports) -> Refusal:
+    """A refused cancel or replace with the order that it names, as that is now. Otherwise it would look rejected."""
+    kept, name = exchange.sessions.get(session_id), refusal.reference or ""
+    order = None if kept is None or name not in kept.names else exchange.order(kept.names[name])
+    if kept is None or order is None or name not in (order.client_order_id, _name(order, exchange)):
+        return refusal
+    return refusal._replace(order=id_and_status(reports.as_reported(order, kept.outbox)))
+
+
+COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]
+"""A request needs `Completion` only if it has one of these, or rare fields."""
+_MOST_NAMES: Final = 20_000
+
+
+class Completion:
+    """Compares the requests of one connection with their instruments and orders, and adds what reports must repeat."""
+
+    def __init__(self) -> None:
+        self._order_ids: dict[str, int] = {}
+        """By the ClOrdID of a replace. The next replace may come before that one is executed."""
+
+    def of(
+        self, request: OrderRequest, message: Message, exchange: Exchange, kept: KeptSession
+    ) -> OrderRequest | Refusal:
+        """Raises FieldError."""
+        command, fields = request.command, message.fields() if message.has_rare_fields() else []
+        if isinstance(command, CancelOrder | ReplaceOrder):
+            name = command.client_order_id or ""
+            order_id, named_id = kept.names.get(name) or self._order_ids.get(name), message.unchecked(tags.ORDER_ID)
+            if order_id and named_id and named_id.isdecimal() and named_id.lstrip("0") not in ("", str(order_id)):
+                detail = "OrderID (37) is not that of the order in OrigClOrdID (41); correct it, or leave it out"
+                return refusal_of(message, Reason.INVALID_ORDER, detail)
+            if isinstance(command, CancelOrder):
+                return request
+            order = None if order_id is None else exchange.order(order_id)
+            symbol = request.terms.symbol if order is None else order.symbol
+            if order is not None:
+                if len(self._order_ids) >= _MOST_NAMES:
+                    self._order_ids.clear()
+                self._order_ids[request.name or ""] = order.order_id
+                request = _without_repeats(request, command, order, exchange.instruments[order.symbol])
+        else:
+            assert isinstance(command, NewOrder | NewList | CancelAll)
+            symbol = command.symbol
+        instrument = exchange.instruments.get(symbol or "")
+        if instrument and (problem := problem_with_assets(fields, instrument.base_asset, instrument.quote_asset)):
+            return refusal_of(message, Reason.INVALID_ORDER, problem)
+        if isinstance(command, NewOrder | NewList):
+            new = command.orders if isinstance(command, NewList) else [command]
+            labeled = [_labeled(one, route_back(fields), exchange, kept) for one in new]
+            request.command = command._replace(orders=tuple(labeled)) if isinstance(command, NewList) else labeled[0]
+        return request
+
+
+def _labeled(order: NewOrder, route: str, exchange: Exchange, kept: KeptSession) -> NewOrder:
+    """A copy of an order gets the label of that order. So it is still a copy if it comes by another route."""
+    known: Any = exchange.order(kept.names[order.client_order_id]) if order.client_order_id in kept.names else None
+    if known is not None:
+        return order._replace(label=known.label)
+    amount = [] if order.spend is None else [(str(tags.CASH_ORDER_QTY), decimal_text(*order.spend))]
+    label = short_label(route, amount)
+    return order if label is None else order._replace(label=label)
+
+
+def _without_repeats(
+    request: OrderRequest, command: ReplaceOrder, order: OrderState, instrument: Instrument
+) -> OrderRequest:
+    """A G repeats the fields of the order's reports. This drops those that the engine lets no replace name."""
+
+    def is_same(named: Number | None, price: int | None) -> bool:
+        units = None if named is None else named.to_units(instrument.price_decimals)
+        return price is not None and units == price + instrument.floor
+
+    terms = request.terms
+    named, expiry = command.expire_time, order.expire_time
+    if order.time_in_force is TimeInForce.DAY and named and expiry and time_text(named) == time_text(expiry):
+        command = command._replace(expire_time=None)
+    if order.status is OrderStatus.OPEN and is_same(command.stop_price, order.stop_price):
+        command = command._replace(stop_price=None)
+    if order.order_type is OrderType.STOP and is_same(command.price, order.price):
+        command = command._replace(price=None)
+        terms = terms if terms.trailing_percent is None else terms._replace(order_type=None)
+    return OrderRequest(command, request.name, terms)
+
+
+def _optional(message: Message, tag: int) -> str | None:
+    return message.name(tag) if message.has(tag) else None
+
+
+def _is_for_other(message: Message, kept: KeptSession) -> bool:
+    return message.get(tags.ACCOUNT) not in (None, kept.account)
+
+
+def _name(order: OrderState, exchange: Exchange) -> str:
+    return exchange.sessions.name_of(order.account, order.order_id) or order.client_order_id

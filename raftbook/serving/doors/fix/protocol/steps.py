@@ -1,0 +1,89 @@
+"""The commands that one connection puts into the log. They are executed in their order."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from raftbook.serving.doors.fix.protocol.service import Log
+from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
+
+LateStep = Callable[[], SessionCommand]
+"""Makes its command from the state, when all steps before it are executed."""
+
+
+class Steps:
+    """Requests enter together, at the next `flush`. While a step waits, a session reads no further message."""
+
+    def __init__(self, log: Log, account: str) -> None:
+        self.is_waiting = False
+        """Whether the next step could not enter."""
+        self.outstanding = 0
+        self.executed_count = 0
+        """As of the last `review`."""
+        self._log = log
+        self._account = account
+        self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
+        """The node has not taken these yet."""
+        self._entered: deque[range] = deque()
+        """The sequences of those that are not executed yet."""
+
+    def add(self, step: SessionCommand | LateStep) -> int:
+        """Returns the `executed_count` that includes it."""
+        self._waiting.append((step, None))
+        self.outstanding += 1
+        self.flush()
+        return self.executed_count + self.outstanding
+
+    def add_request(self, step: SessionRequest, command: Command) -> None:
+        self._waiting.append((step, command))
+        self.outstanding += 1
+
+    def review(self) -> None:
+        """It needs no events, so a snapshot may cover the steps."""
+        executed = self._log.exchange.watermarks.get(self._log.origin, 0)
+        while self._entered and self._entered[0].start <= executed:
+            sequences = self._entered.popleft()
+            count = min(len(sequences), executed + 1 - sequences.start)
+            if count < len(sequences):
+                self._entered.appendleft(sequences[count:])
+            self.executed_count += count
+            self.outstanding -= count
+        self._enter()
+
+    def drop_waiting(self) -> bool:
+        """Returns whether there were any."""
+        count = len(self._waiting)
+        self.outstanding -= count
+        self._waiting.clear()
+        self.is_waiting = False
+        return count > 0
+
+    def flush(self) -> None:
+        if not self.is_waiting:
+            self._enter()
+
+    def _enter(self) -> None:
+        """If the node has no room for all, they enter one by one."""
+        while self._waiting:
+            steps = self._ready(1 if self.is_waiting else len(self._waiting))
+            sequences = self._log.enter(self._account, steps) if steps else range(0)
+            if not sequences:
+                self.is_waiting = True
+                if len(steps) <= 1:
+                    return
+            else:
+                del self._waiting[: len(sequences)]
+                self._entered.append(sequences)
+        self.is_waiting = False
+
+    def _ready(self, most: int) -> list[SessionStep]:
+        steps: list[SessionStep] = []
+        for step, request in self._waiting[:most]:
+            if isinstance(step, tuple):
+                steps.append((step, request))
+            elif steps or self._entered:
+                break
+            else:
+                steps.append((step(), request))
+        return steps

@@ -1,0 +1,80 @@
+"""Serves a trading or drop copy session through the desk. protocol/logged.py makes all decisions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import inf
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import BusyError, ProblemError, StorageFullError
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.desk import Client
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.node_desk import NodeDesk, NodeVisit
+from raftbook.serving.doors.fix.connection import FixConnection
+from raftbook.serving.doors.fix.market_data import DeskSink, count_request
+from raftbook.serving.doors.fix.protocol.logged import LoggedSession
+from raftbook.serving.doors.fix.protocol.logon import Logon
+from raftbook.vocabulary.commands import SessionStep
+
+
+class _DeskLog:
+    """A Log (protocol/service.py)."""
+
+    def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
+        self.origin = desk.origin
+        self._reads = desk.reads
+        self._visit = visit
+        self._connection = connection
+
+    @property
+    def exchange(self) -> Exchange:
+        return self._reads.feed.exchange
+
+    def may_ask(self, outstanding: int, /) -> bool:
+        caller = self._visit.caller
+        return self._visit.has_room(outstanding) and (caller.is_unrestricted or count_request(caller, self._connection))
+
+    def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
+        try:
+            return self._visit.enter_for_session(account, steps)
+        except (BusyError, StorageFullError) as error:
+            self._connection.wake_in(error.retry_after_s)
+        except ProblemError as problem:
+            self._connection.cut(problem.detail)  # A Logout would wait behind this request for ever.
+        return range(0)
+
+
+class Trading:
+    """An OpenService (connection.py). When its connection is gone, the door reviews it until it `is_done`."""
+
+    def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection, logon: Logon, ticket: int) -> None:
+        self._connection = connection
+        self._visit = desk.visit(caller, Client(Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)))
+        log = _DeskLog(desk, self._visit, connection)
+        self._logged = LoggedSession(connection.session, logon, log, ticket, desk.reads.config.fix.max_resent_age_s)
+
+    @property
+    def is_done(self) -> bool:
+        return self._logged.is_done
+
+    def log_on(self, logon: Logon) -> None:
+        self._logged.log_on(logon, self._connection.now())
+
+    def review(self) -> float:
+        self._logged.review(self._connection.now())
+        return self._logged.due_at_s
+
+    def flush(self) -> None:
+        self._logged.flush()
+        if self._logged.due_at_s == -inf:
+            self._connection.wake()
+
+    def hear_of_entries(self) -> None:
+        if self._connection.session.is_closed:
+            self.review()
+        elif self._logged.has_news:
+            self._connection.wake()
+
+    async def close(self) -> None:
+        await self._visit.close()

@@ -1,0 +1,138 @@
+"""The routes of /v1, and the answers to errors.
+
+Handlers raise errors. An error of the request or of the cluster becomes a problem that explains it. An unexpected error
+becomes a 500 problem without details.
+"""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Final
+
+from prometheus_client.core import Metric
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from raftbook.errors import ProblemError, RaftbookError
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.v1.group.endpoints import GroupHandlers
+from raftbook.serving.doors.v1.http.accounts import AccountHandlers
+from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
+from raftbook.serving.doors.v1.http.commands import command_routes
+from raftbook.serving.doors.v1.http.endpoint import EndpointRoute, routes_of
+from raftbook.serving.doors.v1.http.fix_sessions import FixSessionHandlers
+from raftbook.serving.doors.v1.http.history import HistoryHandlers
+from raftbook.serving.doors.v1.http.market import MarketHandlers
+from raftbook.serving.doors.v1.http.metrics import MetricsHandlers, feed_metrics, stream_connections
+from raftbook.serving.doors.v1.http.node_headers import with_node_headers
+from raftbook.serving.doors.v1.http.openapi import OpenApiHandlers
+from raftbook.serving.doors.v1.http.order_reads import OrderReadHandlers
+from raftbook.serving.doors.v1.page import page_routes
+from raftbook.serving.doors.v1.signed.notes import VoterHandlers
+from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
+from raftbook.serving.doors.v1.signed.tape import TapeHandlers
+from raftbook.serving.doors.v1.stream.session import Stream
+from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
+from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.server.entrance import Door
+from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
+
+OPEN_PATHS: Final = ("/", "/admin", "/ranking", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
+"""Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
+
+Metrics = Callable[[], Iterable[Metric]]
+
+
+def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
+    """`sources` have further metrics of the process."""
+    stream = Stream(desk)
+    metrics = MetricsHandlers(
+        service.collect_metrics,
+        *sources,
+        lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
+    )
+    kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
+    readers = [kind(desk) for kind in kinds]
+    endpoints = [
+        *command_routes(desk),
+        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
+        *routes_of(VoterHandlers(desk, service), TapeHandlers(desk, service), ReceiptHandlers(desk, service)),
+    ]
+    endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
+    routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
+    return door_with(routes, partial(with_node_headers, service, service.config.cluster.name))
+
+
+def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:
+    """A door that answers every error with a problem."""
+    for route in routes:
+        is_declared = isinstance(route, EndpointRoute)
+        assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
+    return Door(("/",), Router(routes), routes, problem_response, around)
+
+
+class Router:
+    """Calls the handler of the first route that matches. Starlette's application has four more layers."""
+
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self._routes = routes
+        self._by_method: dict[str, list[Route]] = {}
+        for route in routes:
+            # A parameter with a line break must reach its handler, which says what is wrong with it.
+            route.path_regex = re.compile(route.path_regex.pattern, re.DOTALL)
+            for method in route.methods or ():
+                self._by_method.setdefault(method, []).append(route)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
+        try:
+            if _find_route(scope, self._by_method.get(scope["method"], ())):
+                response = await scope["route"].endpoint(request)
+            else:
+                _find_route(scope, self._routes)  # For the metrics.
+                response = _routing_problem(self._routes, request.method, scope["path"])
+        except RaftbookError as error:
+            response = problem_response(problem_of(error))
+        except ClientDisconnect:
+            # The request was not complete, so nothing was done. Nobody reads this answer.
+            response = Response(status_code=400)
+        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+            response = problem_response(unexpected(error, method=scope["method"], path=scope["path"]))
+        await response(scope, receive, send)
+
+
+def _find_route(scope: Scope, routes: Sequence[Route]) -> bool:
+    """Notes the first route whose path matches in the scope, with the parameters in the path."""
+    path = scope["path"]
+    for route in routes:
+        if (match := route.path_regex.match(path)) is not None:
+            scope["route"], scope["path_params"] = route, match.groupdict()
+            return True
+    return False
+
+
+def _routing_problem(routes: Sequence[Route], method: str, path: str) -> Response:
+    """405 if the path exists with other methods, else 404. Both say what exists instead.
+
+    For OPTIONS, the answer is the list of methods.
+    """
+    methods = {name for route in routes if route.path_regex.match(path) for name in route.methods or ()}
+    if methods:
+        allowed = sorted({*methods, "OPTIONS"})
+        headers = {"Allow": ", ".join(allowed)}
+        if method == "OPTIONS":
+            return Response(status_code=204, headers=headers)
+        detail = f"{path[:200]} does not support {method}; use {', '.join(allowed)}"
+        problem = ProblemError(405, "method_not_allowed", detail, members={"allowed": allowed})
+        return problem_response(problem, headers)
+    paths = list(dict.fromkeys(route.path for route in routes))
+    near = difflib.get_close_matches(path[:200], paths, n=4, cutoff=0.5)
+    hint = f"near: {', '.join(near)}" if near else f"endpoints: {', '.join(paths)}"
+    detail = f"there is no endpoint {path[:200]}; {hint}"
+    return problem_response(ProblemError(404, "no_such_endpoint", detail, members={"near": near}))

@@ -1,0 +1,170 @@
+"""The ranking of all accounts, and the reader of rosters for the operator's page."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+from starlette.requests import Request
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import ProblemError
+from raftbook.formats.json.numbers import number_text
+from raftbook.records.history.items import decode_transfer
+from raftbook.records.history.money.movements import changes_by_transfer
+from raftbook.records.history.money.sums import fine_units
+from raftbook.records.history.questions import Find, Page
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import problem_codes
+from raftbook.serving.doors.v1.http.accounts import SLICE_ACCOUNTS, of_all_accounts
+from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.reading.body import read_document
+from raftbook.serving.doors.v1.reading.query import ASSET, Query, settle_read
+from raftbook.serving.group.owners import KnownKey, Owners
+from raftbook.serving.group.ranking import Held, Ranking, Valuation, held_by, median_price
+from raftbook.serving.group.reader import read_roster_apart
+from raftbook.serving.group.roster import REFERENCE_PREFIX, Roster, check_owners, mark_done
+from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.vocabulary.events import TransferEvent
+from raftbook.vocabulary.types import Role, TransferType
+
+_TAG: Final = "Accounts"
+_IN_ASSET: Final = ASSET._replace(
+    description="The asset of all figures. It may be left out if all markets have the same quote asset."
+)
+_TRANSFERS_PER_PAGE: Final = 500
+_HISTORY_WAIT_S: Final = 5.0
+_IS_OFF: Final = (
+    "the ranking is off, since it shows what others have; use an admin key, or start the nodes with `enabled = true` "
+    "under [ranking] in their configuration"
+)
+
+
+class RosterFile(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """`file` is a table or a workbook. `deposits` are amounts for everybody, such as 1000USD."""
+
+    file: bytes
+    deposits: list[str] = []
+    sheet: str | None = None
+
+
+class GroupHandlers(Handlers):
+    def __init__(self, desk: NodeDesk) -> None:
+        super().__init__(desk)
+        self._one_reader = asyncio.Lock()
+
+    @read_endpoint("/v1/ranking", Ranking, query=(_IN_ASSET,), problems=problem_codes.RANKING_OFF, tag=_TAG)
+    async def ranking(self, request: Request, query: Query) -> Reading:
+        """The value and the profit of each account, the best first. Fee accounts are left out.
+
+        The value is that of balances and positions. A price is the median of the latest 100 trades, weighted by their
+        quantities and without self-trades. The profit is the value less what came in by deposits and transfers, at the
+        same prices. Where keys are required, this needs an admin key, unless `[ranking]` is enabled.
+        """
+        key = caller_of(request.scope).record
+        is_open = self._reads.config.ranking.enabled or self._desk.keys is None
+        if not is_open and (key is None or key.role is not Role.ADMIN):
+            raise ProblemError(409, "ranking_off", _IS_OFF)
+        await settle_read(self._desk, query)
+        asset = query["asset"] or _only_quote_asset(self._reads.state.exchange)
+
+        async def read() -> Answer:
+            turn = self._desk.slices.turn
+            contracts: dict[int, list[str]] = {}
+
+            def held(exchange: Exchange, account: str) -> Held:
+                count = len(exchange.instruments)  # A contract may be added between two slices.
+                if count not in contracts:
+                    contracts[count] = [one.symbol for one in exchange.instruments.values() if one.is_contract]
+                return held_by(exchange, account, contracts[count])
+
+            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
+            medians = {}
+            for book in list(self._reads.state.exchange.books.values()):
+                medians[book.symbol] = median_price(book)
+                await turn()
+            valuation = Valuation(self._reads.state.exchange, asset, medians)
+            came_in: dict[str, Counter[str]] = defaultdict(Counter)
+
+            def add(transfer: TransferEvent) -> None:
+                for change in changes_by_transfer(transfer):
+                    came_in[change.account][change.asset] += fine_units(*change.amount)
+
+            is_complete = await self._each_transfer(add, log_index)
+            for count, account in enumerate(holdings.keys() | came_in.keys(), 1):
+                valuation.add(account, holdings.get(account, Held({}, {})), came_in[account] if is_complete else None)
+                if count % SLICE_ACCOUNTS == 0:
+                    await turn()
+            ranking = valuation.ranking()
+            rows = Items(ranking.accounts, msgspec.structs.asdict)
+            return Answer({**msgspec.structs.asdict(ranking), "accounts": rows}, log_index)
+
+        return Reading(SMALL_READING + 1, read)
+
+    @Endpoint(
+        "POST",
+        "/v1/roster",
+        (Roster,),
+        _TAG,
+        body=RosterFile,
+        example={"file": "bmFtZQpBZGEK", "deposits": []},
+        problems=(problem_codes.WITH_BODY, problem_codes.READING),
+        role=Role.ADMIN,
+    )
+    async def read_roster(self, request: Request, _: Query) -> Answer:
+        """Reads a roster, and returns the account and the deposits of each person. This changes and keeps nothing.
+
+        In JSON, `file` is in base64. The caller makes the keys, each with its `key_name`, and submits them and the
+        deposits that are not done. An account that is somebody else's is refused.
+        """
+        given = await read_document(request, self._desk.limits, RosterFile)
+        await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
+        assets = {name: asset.decimals for name, asset in self._reads.state.exchange.assets.items()}
+        async with self._one_reader:
+            roster = await read_roster_apart(given.file, assets, given.deposits, given.sheet)
+        check_owners(roster, _owners(self._reads.state.exchange, roster))
+        earlier: dict[tuple[str, str], str] = {}
+
+        def add(transfer: TransferEvent) -> None:
+            if transfer.op is TransferType.DEPOSIT and transfer.reference.startswith(REFERENCE_PREFIX):
+                earlier[transfer.account, transfer.reference] = number_text(transfer.amount)
+
+        is_complete = await self._each_transfer(add, self._reads.state.index)
+        mark_done(roster, earlier, is_complete=is_complete)
+        return Answer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes}, None)
+
+    async def _each_transfer(self, take: Callable[[TransferEvent], None], log_index: int) -> bool:
+        """Gives `take` the transfers up to `log_index`. Returns whether the history has all of them."""
+        question, is_complete = Find("transfers", _TRANSFERS_PER_PAGE, newest_first=False), True
+        while True:
+            page = await self._reads.history.ask(question, Page, timeout_s=_HISTORY_WAIT_S)
+            is_complete &= page.complete_from == 0
+            for answer in page.answers:
+                transfer = decode_transfer(answer.item)
+                if transfer.log_index > log_index:
+                    return is_complete
+                take(transfer)
+            if page.cursor is None:
+                return is_complete
+            question = msgspec.structs.replace(question, cursor=page.cursor)
+
+
+def _owners(exchange: Exchange, roster: Roster) -> Owners:
+    keys = (
+        KnownKey(key.key_id, key.name, key.role is Role.TRADE, key.accounts, key.revoked_at is not None)
+        for key in exchange.api_keys.records.values()
+    )
+    funded = (person.account for person in roster.people if exchange.balances(person.account))
+    return Owners((one.fee_account for one in exchange.instruments.values()), keys, funded)
+
+
+def _only_quote_asset(exchange: Exchange) -> str:
+    quoted = {one.quote_asset for one in exchange.instruments.values() if one.quote_asset is not None}
+    if len(quoted) != 1:
+        malformed("asset", f"missing; name the asset of the figures ({', '.join(exchange.assets) or 'add one first'})")
+    return quoted.pop()

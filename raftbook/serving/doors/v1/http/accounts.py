@@ -1,0 +1,119 @@
+"""Endpoints about assets and accounts."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from msgspec import Raw
+from starlette.requests import Request
+
+from raftbook.engine.exchange import Exchange
+from raftbook.formats.json import answers as documents
+from raftbook.formats.json import decimal_text, record_to_json
+from raftbook.formats.json.report_text import record_text
+from raftbook.records.feed import Feed
+from raftbook.records.feed.accounts import accounts_with_money
+from raftbook.serving.desk.report_warnings import KnownAccounts
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.reading.query import ACCOUNT, ASSET, Query, settle_read
+from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+from raftbook.vocabulary.types import FEE_DECIMALS
+
+SLICE_ACCOUNTS: Final = 100
+"""How many accounts' balances are written in one turn of the loop. It takes 1 to 3 ms."""
+_TAG: Final = "Accounts"
+_FoundT = TypeVar("_FoundT")
+
+
+class AccountHandlers(Handlers):
+    @read_endpoint("/v1/assets", list[documents.Asset], tag=_TAG)
+    async def list_assets(self, _: Request, query: Query) -> Answer:
+        """All assets, in the order in which they were added."""
+        log_index = await settle_read(self._desk, query)
+        return Answer([_text(asset) for asset in self._reads.state.exchange.assets.values()], log_index)
+
+    @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
+    async def list_balances(self, request: Request, query: Query) -> Answer | Reading:
+        """What accounts have, sorted by account and asset. An asset that the account does not have is missing.
+
+        Without `account`, the answer has the balances of all accounts that the caller's key is for.
+        """
+        accounts, asset = caller_of(request.scope).accounts_for(query["account"]), query["asset"]
+        await settle_read(self._desk, query)
+        if accounts is not None:
+            state = self._reads.state
+            return Answer(
+                [text for account in accounts for text in _texts(state.exchange, account, asset)], state.index
+            )
+
+        async def read() -> Answer:
+            index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._desk.slices.turn)
+            return Answer(Items(texts, lambda text: text), index)
+
+        return Reading(SMALL_READING + 1, read)
+
+    @read_endpoint("/v1/accounts/{account}", documents.Account, tag=_TAG)
+    async def get_account(self, request: Request, query: Query) -> Answer:
+        """Returns what an account may do, and which fees it pays. An account needs no registration to exist."""
+        account, caller = query["account"], caller_of(request.scope)
+        caller.check_account(account)
+        log_index = await settle_read(self._desk, query)
+        exchange = self._reads.state.exchange
+        fees = [
+            {
+                "symbol": symbol,
+                "maker_fee": decimal_text(fees.maker, FEE_DECIMALS),
+                "taker_fee": decimal_text(fees.taker, FEE_DECIMALS),
+            }
+            for symbol, book in exchange.books.items()
+            if (settlement := book.listing.settlement) is not None and (fees := settlement.fees_of(account))
+        ]
+        document = {**record_to_json(exchange.account_record(account)), "fees": fees}
+        warning = KnownAccounts(exchange, caller).warning(account)
+        return Answer(document if warning is None else {**document, "warning": warning}, log_index)
+
+
+async def balances_of_all(
+    feed: Callable[[], Feed], asset: str | None, turn: Callable[[], Awaitable[None]]
+) -> tuple[int, list[Raw]]:
+    """The balances of all accounts at one log index, by account and asset."""
+    index, found = await of_all_accounts(feed, lambda exchange, account: _texts(exchange, account, asset), turn)
+    return index, [text for account in sorted(found) for text in found[account]]
+
+
+async def of_all_accounts(
+    feed: Callable[[], Feed], read: Callable[[Exchange, str], _FoundT], turn: Callable[[], Awaitable[None]]
+) -> tuple[int, dict[str, _FoundT]]:
+    """What `read` says of the money of each account, at one log index. Waits for `turn` between two slices.
+
+    Meanwhile the node applies entries. Accounts whose balances may have changed are read again.
+    """
+    index = -1
+    waiting: list[str] = []
+    found: dict[str, _FoundT] = {}
+    while True:
+        latest = feed()
+        exchange, entries = latest.exchange, latest.entries_after(index)
+        index = latest.index
+        changed: set[str | None] = set()
+        if entries is None:  # At first, and after a snapshot.
+            waiting, found = list(exchange.registry.accounts), {}
+        else:
+            changed = changed.union(*(accounts_with_money(entry.events, exchange.instruments) for entry in entries))
+        for account in (*filter(None, changed), *waiting[-SLICE_ACCOUNTS:]):
+            found[account] = read(exchange, account)
+        del waiting[-SLICE_ACCOUNTS:]
+        if not waiting:
+            return index, found
+        await turn()
+
+
+def _texts(exchange: Exchange, account: str, asset: str | None) -> list[Raw]:
+    return [_text(balance) for balance in exchange.balances(account, asset)]
+
+
+def _text(record: AssetRecord | BalanceRecord) -> Raw:
+    return Raw(record_text(record, {}))

@@ -1,0 +1,333 @@
+"""The types of documents that only these endpoints write. The other types are in formats/json/answers.py."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_type_hints
+
+from msgspec import UNSET, Struct, UnsetType
+
+from raftbook.cluster.node.status import NodeStatus, PeerStatus
+from raftbook.formats.json.answers import (
+    Balance,
+    Candle,
+    DecimalText,
+    Digest,
+    Level,
+    Position,
+    Report,
+    Schedule,
+    SignedDecimalText,
+    StatusWord,
+    struct_of,
+)
+from raftbook.vocabulary.fields import Account, Asset, Count, Index, Symbol, Time, without_none
+
+
+class IndexedDigest(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A digest at a log index. `digest` is None if the node no longer has it, or does not have it yet."""
+
+    index: Index
+    digest: Digest | None
+
+
+class HmacSecret(Struct, kw_only=True, forbid_unknown_fields=True):
+    """With this secret, the user of a key signs requests to the API for Binance's clients."""
+
+    hmac_secret: str
+
+
+def _status_fields(status: type, later: str, **others: Any) -> dict[str, tuple[Any, bool]]:
+    """The fields of a status in JSON, and `others` that replace or follow them. Those of `later` may be missing."""
+    in_json = {int: Index, tuple[str, ...]: list[str]}
+    types = {}
+    for name, declared in get_type_hints(status).items():
+        hint, may_be_null = without_none(declared)
+        hint = Digest if name == "digest" else in_json.get(hint, hint)
+        types[name] = hint | None if may_be_null else hint
+    return {name: (hint, name in later.split()) for name, hint in (types | others).items()}
+
+
+if TYPE_CHECKING:
+    Node: TypeAlias = Struct
+    Peer: TypeAlias = Struct
+else:
+    Node = struct_of(
+        "Node",
+        _status_fields(
+            NodeStatus,
+            later="cluster_id kept_out different_settings clock_ahead_s log_time_ahead_s history_fault digest_at "
+            "state_digest",
+            role=Literal["leader", "candidate", "follower", "learner", "observer"],
+            digest=Digest | None,
+            cluster_id=str | None,
+            kept_out=dict[str, str],
+            different_settings=dict[str, dict[str, str]],
+            digest_at=IndexedDigest,
+            state_digest=IndexedDigest,
+        ),
+        """The status of a node. If its history fails, `history_fault` says why. Otherwise it is None.
+
+        `digest` is None unless the key is for all accounts.
+        """,
+    )
+    Peer = struct_of(
+        "Peer",
+        _status_fields(
+            PeerStatus, later="clock_ahead_s release newest_level is_voter", newest_level=Count | None, lag=Index | None
+        ),
+        """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
+
+        `release` is what it runs, and `newest_level` the newest feature level that it knows. `is_voter` says whether it
+        should vote. It gets its vote when it has caught up.
+        """,
+    )
+
+
+class FixSession(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A FIX session. `sender` and `target` are the CompIDs that its client sends. `node` has its connection, if any.
+
+    `next_incoming` and `next_outgoing` are the next MsgSeqNum from and to the client. They are those of the log, so
+    they lack the latest heartbeats while it is connected.
+
+    It keeps `resendable_reports`, which were sent, and `waiting_reports`, which follow the next Logon. With
+    `has_lost_reports`, more have waited than it could keep, and the client must reset its numbers. At `forget_at`, the
+    cluster forgets a session that stays without connection and open orders.
+    """
+
+    sender: str
+    target: str
+    account: Account
+    session_type: Literal["trading", "drop_copy"]
+    node: str | None
+    cancel_on_disconnect: bool
+    next_incoming: Count
+    next_outgoing: Count
+    open_orders: Index
+    resendable_reports: Index
+    waiting_reports: Index
+    has_lost_reports: bool
+    forget_at: Time | None
+
+
+class FixSummary(Struct, kw_only=True, forbid_unknown_fields=True):
+    """How many trading and drop copy sessions the cluster has, and how many are `connected` to each node."""
+
+    count: Index
+    connected: dict[str, int]
+    with_lost_reports: Index
+
+
+class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The cluster as one node sees it.
+
+    `quorum` is true if that node can reach a majority. `leader` is the id of the leader, or None if it knows none.
+    `feature_level` is that of the exchange. `next_vote` says what has to happen before the next node gets or loses its
+    vote. Only the leader tells it. `voters` is the newest committed list of voters.
+
+    The cluster has an `id` from feature level 4 on. The `id` is None until this node has learned it.
+
+    `kept_out` lists the nodes that this one has just refused, each with the reason. Such a node belongs to another
+    cluster of this name, or runs twice, or one of the two has weaker security.
+
+    `different_settings` has each setting that must be the same on all nodes but is not, with its value by node.
+
+    `fix_sessions` is there if FIX is enabled, or if there are sessions.
+
+    `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
+
+    A participant's instance adds `is_instance`.
+    """
+
+    name: str
+    id: str | UnsetType | None = UNSET
+    leader: str | None
+    quorum: bool
+    feature_level: Count | UnsetType = UNSET
+    voters: list[str] | UnsetType = UNSET
+    is_instance: Literal[True] | UnsetType = UNSET
+    next_vote: str | UnsetType = UNSET
+    kept_out: dict[str, str] | UnsetType = UNSET
+    different_settings: dict[str, dict[str, str]] | UnsetType = UNSET
+    fix_sessions: FixSummary | UnsetType = UNSET
+    digests_hidden: bool | UnsetType = UNSET
+    nodes: list[Peer]
+
+
+class HistoryGap(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The first and the last of some log indexes that a history lacks."""
+
+    first: Index
+    last: Index
+
+
+class HistoryChecksum(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The checksum of what a history keeps of the log indexes from `checksum_from` to `last`."""
+
+    last: Index
+    item_count: Index
+    crc32: Index
+
+
+class History(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What the history of a node covers.
+
+    Its limits have removed what came before log index `kept_from`. It asks other nodes for its `gaps`. From
+    `complete_from` on, nothing is missing. Both indexes are 0 if nothing was removed and nothing is missing.
+    """
+
+    complete_from: Index
+    kept_from: Index
+    gaps: list[HistoryGap]
+    checksum: HistoryChecksum | UnsetType | None = UNSET
+
+
+class Certificate(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A certificate in PEM format."""
+
+    certificate: str
+
+
+class Day(Candle, kw_only=True, forbid_unknown_fields=True):
+    """The trades of a day. `notional` divided by `volume` is their average price."""
+
+    notional: SignedDecimalText
+
+
+class Ticker(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A summary of one market. `best_bid` and `best_ask` are [price, quantity].
+
+    `day` is the last day (UTC) with a trade. `last_24_hours` ends with the present minute.
+    """
+
+    symbol: Symbol
+    status: StatusWord
+    sequence: Index
+    best_bid: Level | UnsetType = UNSET
+    best_ask: Level | UnsetType = UNSET
+    last_price: SignedDecimalText | UnsetType = UNSET
+    bid_levels: Index
+    ask_levels: Index
+    resting_orders: Index
+    day: Day | UnsetType = UNSET
+    last_24_hours: Day | UnsetType = UNSET
+
+
+class Tickers(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A summary of all markets, and totals of the exchange. It is the same on all nodes at the same log index."""
+
+    log_index: Index
+    timestamp: Time
+    submissions_executed: Index
+    orders_accepted: Index
+    trades_executed: Index
+    tickers: list[Ticker]
+
+
+class Step(Struct, kw_only=True, forbid_unknown_fields=True):
+    """At `time`, the schedule changes the status of the instrument or uncrosses it. Then it has this `status`.
+
+    `local_time` is the same time in the zone of the schedule, in ISO 8601.
+    """
+
+    time: Time
+    local_time: str
+    status: StatusWord
+
+
+class Timetable(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The `schedule` of an instrument, if it has one, and its steps in the seven days after `timestamp`.
+
+    `phase` is the status that its phases give this moment. A halted instrument has a `resume_status`. Set that status
+    to end the halt: it is the one from before the halt, or that of a phase that has begun since.
+    """
+
+    symbol: Symbol
+    status: StatusWord
+    timestamp: Time
+    schedule: Schedule | UnsetType = UNSET
+    phase: StatusWord | UnsetType = UNSET
+    resume_status: StatusWord | UnsetType = UNSET
+    steps: list[Step]
+
+
+class Payout(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What a settlement at `price` pays in the `asset`: for each unit of quantity, and to all longs and all shorts.
+
+    `position_count` counts the accounts that are still to be paid. `open_interest` is the sum of their long positions.
+    """
+
+    symbol: Symbol
+    price: SignedDecimalText
+    asset: Asset
+    position_count: Index
+    open_interest: DecimalText
+    long_per_unit: DecimalText
+    short_per_unit: DecimalText
+    long_amount: DecimalText
+    short_amount: DecimalText
+
+
+class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An account with all that it has. `key_ids` are the valid keys that name it. Its credit is in its `balances`."""
+
+    account: Account
+    status: Literal["active", "blocked"]
+    cancel_at: Time | UnsetType = UNSET
+    open_orders: Index
+    balances: list[Balance]
+    key_ids: list[str]
+    positions: list[Position]
+
+
+class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
+    """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
+
+    `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
+    less the rebates. They come from the node's history, and are null if that is incomplete, is not converted from an
+    earlier format, or does not answer. During trading, they may be a few entries older than the other figures.
+    """
+
+    asset: Asset
+    net_deposits: SignedDecimalText
+    balances: SignedDecimalText
+    collateral: DecimalText
+    credit_limits: DecimalText
+    fee_balances: SignedDecimalText
+    fees_earned: SignedDecimalText | None
+
+
+class Alive(Struct, kw_only=True, forbid_unknown_fields=True):
+    status: Literal["alive"]
+
+
+class TapeBlocks(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The `hashes` of the blocks from `first` on, in base64. The node has sealed `size` blocks."""
+
+    first: Index
+    size: Index
+    hashes: list[str]
+
+
+class Ready(Struct, kw_only=True, forbid_unknown_fields=True):
+    status: Literal["ready"]
+    leader: str | None
+
+
+class Problem(Struct, kw_only=True, forbid_unknown_fields=True):
+    """RFC 9457. `code` is the stable name to test for, `detail` says what happened and what to do."""
+
+    type: str
+    title: str
+    status: int
+    detail: str
+    code: str
+    retry_after_s: float | UnsetType = UNSET
+    field: str | UnsetType = UNSET
+    """The field or parameter at fault."""
+    near: list[str] | UnsetType = UNSET
+    """What may have been meant."""
+    report: Report | UnsetType = UNSET
+    accepted: list[str] | UnsetType = UNSET
+    available: list[str] | UnsetType = UNSET
+    allowed: list[str] | UnsetType = UNSET
+    max_body_bytes: Index | UnsetType = UNSET

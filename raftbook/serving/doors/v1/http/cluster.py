@@ -1,0 +1,228 @@
+"""Endpoints about the node, its cluster and its API keys, and for a machine that joins the cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import asdict
+from starlette.requests import Request
+
+from raftbook.cluster.maintenance.joining import Invitation, certificate_for, invitation
+from raftbook.errors import CertificateError, ProblemError
+from raftbook.formats.json import answers as documents
+from raftbook.formats.json import record_to_json
+from raftbook.security.hmac_secrets import secret_of
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import answers, problem_codes
+from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.fix_sessions import summary_of
+from raftbook.serving.doors.v1.reading.query import (
+    TRUE,
+    Parameter,
+    Query,
+    flag_parameter,
+    integer_parameter,
+    settle_read,
+)
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.types import Role
+
+_TAG: Final = "Cluster"
+TELLS_SECRET_NS: Final = 60_000_000_000
+"""How long a client can read the HMAC secret of a new key. Only the administrator who creates the key needs it."""
+
+_DIGEST_AT: Final = integer_parameter("digest_at", "Include the digest chain at this log index.")
+_STATE_DIGEST: Final = flag_parameter("state_digest", "Include the digest of the whole state. Computing it takes time.")
+_WITHOUT_LEADER: Final = flag_parameter(
+    "noleader", "Count the node as ready even if there is no leader to catch up with."
+)
+_REQUEST: Final = Parameter(
+    "request",
+    {"type": "string", "maxLength": 4096},
+    "A PKCS #10 request in PEM format, for a P-256 key.",
+    required=True,
+)
+
+
+class ClusterHandlers(Handlers):
+    """These are about the node itself, so they alone look past its desk."""
+
+    def __init__(self, desk: NodeDesk, service: Node) -> None:
+        super().__init__(desk)
+        self._service = service
+
+    @read_endpoint("/v1/cluster", answers.Cluster, tag=_TAG, is_for_joining=True)
+    async def cluster(self, request: Request, query: Query) -> Answer:
+        """The nodes of the cluster as this node sees them, the leader, and whether a majority answers.
+
+        `lag` is how many committed entries a node still has to apply. If a node does not answer, its figures are the
+        last ones known, and its `role` is null. Each `digest` is null unless the key is for all accounts.
+        """
+        log_index = await settle_read(self._desk, query)
+        peers, sees_all = self._service.cluster(), caller_of(request.scope).sees_all
+        committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
+        nodes = [
+            {
+                **peer._asdict(),
+                **({} if peer.reachable else {"role": None}),
+                **({} if sees_all else {"digest": None}),
+                "lag": None if peer.applied_index is None else max(0, committed - peer.applied_index),
+            }
+            for peer in peers
+        ]
+        sessions = self._service.state.exchange.sessions
+        document = {
+            "name": self._service.config.cluster.name,
+            "id": self._service.cluster_id,
+            "leader": self._service.status().leader,
+            "quorum": self._service.reaches_majority,
+            "feature_level": self._service.state.exchange.feature_level,
+            "voters": self._service.voters,
+            **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
+            **self._conflicts(),
+            **({"fix_sessions": summary_of(sessions)} if sessions.by_id or self._service.config.fix.enabled else {}),
+            **({} if sees_all else {"digests_hidden": True}),
+            "nodes": nodes,
+        }
+        return Answer(document, log_index)
+
+    @read_endpoint("/v1/node", answers.Node, query=(_DIGEST_AT, _STATE_DIGEST), tag=_TAG)
+    async def node(self, request: Request, query: Query) -> Answer:
+        """The status of this node.
+
+        You can also ask for digests, by which nodes are compared. `digest_at=INDEX` adds the chain digest at that log
+        index. It is null if the node no longer has it, or has not applied that entry yet. `state_digest=true` adds a
+        digest of the whole state and its log index. The larger the state, the longer this takes.
+
+        Digests need a key for all accounts. With another key, `digest` is null, and asking for one is `forbidden`.
+        """
+        caller, digest_at = caller_of(request.scope), query["digest_at"]
+        if digest_at is not None or query["state_digest"] in TRUE:
+            caller.check_sees_digests()
+        log_index = await settle_read(self._desk, query)
+        state = self._service.state
+        document = self._service.status()._asdict()
+        document |= {"cluster_id": self._service.cluster_id, **self._conflicts()}
+        if not caller.sees_all:
+            document["digest"] = None
+        if digest_at is not None:
+            document["digest_at"] = {"index": digest_at, "digest": state.digest_at(digest_at)}
+        if query["state_digest"] in TRUE:
+            index, digest = await self._service.state_digest()
+            document["state_digest"] = {"index": index, "digest": digest}
+        return Answer(document, log_index)
+
+    def _conflicts(self) -> dict[str, object]:
+        service = self._service
+        return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
+
+    @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=(problem_codes.NO_KEYS,))
+    async def own_key(self, request: Request, _: Query) -> Answer:
+        """The key of this request: its role and its accounts."""
+        record = caller_of(request.scope).record
+        if record is None:
+            raise ProblemError(400, "no_keys", "no keys are required here, so a request has none")
+        return Answer(record_to_json(record), None)
+
+    @read_endpoint("/v1/keys", list[documents.ApiKey], role=Role.ADMIN, tag="API keys")
+    async def list_keys(self, _: Request, query: Query) -> Answer:
+        """All keys, including revoked ones, in the order in which they were created."""
+        log_index = await settle_read(self._desk, query)
+        records = self._service.state.exchange.api_keys.records
+        return Answer(Items(list(records.values()), record_to_json), log_index)
+
+    @read_endpoint(
+        "/v1/keys/{key_id}/hmac-secret",
+        answers.HmacSecret,
+        problems=problem_codes.HMAC_SECRET,
+        role=Role.ADMIN,
+        tag="API keys",
+    )
+    async def hmac_secret(self, _: Request, query: Query) -> Answer:
+        """Returns the secret with which Binance's clients can sign for a new key.
+
+        A node tells it in the first minute after the key was created, so ask at once.
+        """
+        log_index = await settle_read(self._desk, query)
+        master = self._desk.hmac_master
+        record = self._service.state.exchange.api_keys.records.get(query["key_id"])
+        if master is None:
+            reason = "this node has no hmac_master_file in [security]"
+        elif record is None or self._service.log_time_now - record.created_at > TELLS_SECRET_NS:
+            reason = "it is told in the first minute after the key was created; create another key"
+        else:
+            return Answer({"hmac_secret": secret_of(master, record)}, log_index)
+        raise ProblemError(409, "no_hmac_secret", reason)
+
+    @Endpoint("GET", "/healthz", (answers.Alive,), _TAG, role=None)
+    async def alive(self, _: Request, __: Query) -> Answer:
+        """Succeeds if the process answers."""
+        return Answer({"status": "alive"}, None)
+
+    @Endpoint(
+        "GET",
+        "/readyz",
+        (answers.Ready,),
+        _TAG,
+        query=(_WITHOUT_LEADER,),
+        problems=({503: ("draining", "no_quorum", "not_caught_up")},),
+        role=None,
+    )
+    async def ready(self, _: Request, query: Query) -> Answer:
+        """Succeeds if the node has caught up with the leader; with `?noleader`, also if there is no leader."""
+        service = self._service
+        self._desk.check_not_draining()
+        leader = service.status().leader
+        if service.ready or (leader is None and query["noleader"] in TRUE):
+            return Answer({"status": "ready", "leader": leader}, None)
+        code, detail = "not_caught_up", "the node is catching up with the leader; use another node, or try again soon"
+        if leader is None:
+            code = "no_quorum"
+            detail = (
+                "the node knows of no leader, so it cannot execute commands; check that a majority of the nodes is "
+                "running"
+            )
+        elif service.storage_full:
+            detail = "the disk of the node is full, so it gets no entries; use another node, and free some space"
+        raise ProblemError(503, code, detail, retry_after_s=1.0)
+
+    # What `raftbook node join` uses.
+
+    @read_endpoint("/v1/cluster/invitation", Invitation, tag=_TAG, role=Role.ADMIN, is_for_joining=True)
+    async def invitation(self, _: Request, query: Query) -> Answer:
+        """What a machine needs to join the cluster: a free id, a configuration and the CA's certificate."""
+        log_index = await settle_read(self._desk, query)
+        return Answer(asdict(invitation(self._service.config, self._service.nodes)), log_index)
+
+    @read_endpoint(
+        "/v1/cluster/nodes/{node_id}/certificate",
+        answers.Certificate,
+        query=(_REQUEST,),
+        tag=_TAG,
+        problems=problem_codes.CERTIFYING,
+        role=Role.ADMIN,
+        is_for_joining=True,
+    )
+    async def certificate(self, request: Request, query: Query) -> Answer:
+        """Signs a TLS certificate for a node that belongs to the cluster, for the key in `request`.
+
+        Only a node with `ca_key_file` in its configuration can do so.
+        """
+        log_index = await settle_read(self._desk, query)
+        config, nodes = self._service.config, self._service.nodes
+        node_id = request.path_params["node_id"]
+        if not config.security.ca_key_file:
+            detail = "this node does not have the CA's key; ask a node with ca_key_file in its configuration"
+            raise ProblemError(409, "no_ca_key", detail)
+        node = next((node for node in nodes.members if node.node_id == node_id), None)
+        if node is None:
+            detail = f"there is no node {node_id} in the cluster; add it with `raftbook cluster add-node`"
+            raise ProblemError(404, "unknown_node", detail)
+        caller_of(request.scope).check_certificate(node)
+        try:
+            certificate = certificate_for(config, nodes, node_id, query["request"])
+        except CertificateError as error:
+            raise ProblemError(400, "certificate_invalid", str(error)) from error
+        return Answer({"certificate": certificate}, log_index)

@@ -1,0 +1,379 @@
+"""Endpoints that change something. Each submits the command in its body, path and query."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.formats.json import Json
+from raftbook.formats.json.answers import Report
+from raftbook.formats.json.views import refused_report
+from raftbook.serving.desk.disclosure import ReportWriter
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.report_warnings import ReportWarnings
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import problem_codes
+from raftbook.serving.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute
+from raftbook.serving.doors.v1.http.reports import answer_to_unaccepted, status_of
+from raftbook.serving.doors.v1.reading.body import command_reader, read_array, read_command
+from raftbook.serving.doors.v1.reading.query import (
+    ACCOUNT,
+    BY_CLIENT_ID,
+    BY_ID,
+    SIDE,
+    SUBMIT_PARAMETERS,
+    SYMBOL,
+    VALID_FOR,
+    Parameter,
+    Query,
+)
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary import execution
+from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
+from raftbook.vocabulary.types import Role
+
+_Route = tuple[str, str, *tuple[Parameter, ...]]
+"""The method, the path, and the parameters of the query."""
+
+_NEW: Final = {"symbol": "ACME", "account": "alice", "client_order_id": "a1", "side": "buy", "price": "100.25"}
+
+
+def _endpoints(command: str, tag: str, description: str, *routes: _Route, example: object = None) -> list[Endpoint]:
+    is_one = command != MANY
+    return [
+        Endpoint(
+            method,
+            path,
+            (Report if is_one else list[Report],),
+            tag,
+            name=f"{command}_order" if command in ("new", "replace", "cancel") else command,
+            description=description,
+            statuses=(200, 202),
+            query=(*query, *SUBMIT_PARAMETERS),
+            command=command,
+            example=example,
+            problems=(problem_codes.SUBMITTING, problem_codes.ONE_COMMAND if is_one else {}, problem_codes.WITH_BODY),
+            role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
+            is_for_joining=not is_one,  # The client uses only /v1/commands.
+            has_log_index=True,
+            headers={"Location": "Of a report that is pending: where to ask again."} if is_one else {},
+        )
+        for method, path, *query in routes
+    ]
+
+
+COMMAND_ENDPOINTS: Final = (
+    *_endpoints(
+        "new",
+        "Orders",
+        """Enters an order. Without `client_order_id` it gets a random one, which is in the report.
+
+        An order sent again with the same `client_order_id` is not entered twice: the answer has its current state.""",
+        ("POST", "/v1/orders"),
+        example={**_NEW, "quantity": "5"},
+    ),
+    *_endpoints(
+        "new_list",
+        "Orders",
+        """Enters two or three linked orders, all or none. The report has `orders` in place of `order`.
+
+        Without `client_list_id` the list gets a random one. A list sent again with the same `client_list_id` is not
+        entered twice: the answer has the current state of its orders. To cancel a list, cancel any of its orders.""",
+        ("POST", "/v1/order-lists"),
+        example={
+            "list_type": "otoco",
+            "symbol": "ACME",
+            "account": "alice",
+            "client_list_id": "b1",
+            "orders": [
+                {"side": "buy", "price": "100", "quantity": "5"},
+                {"side": "sell", "price": "110"},
+                {"side": "sell", "order_type": "stop", "stop_price": "95"},
+            ],
+        },
+    ),
+    *_endpoints(
+        "replace",
+        "Orders",
+        """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
+        given.
+
+        With `symbol`, in the query or in the body, the order changes only if it is in that instrument.""",
+        ("PATCH", BY_ID, ACCOUNT, SYMBOL),
+        ("PATCH", BY_CLIENT_ID, SYMBOL),
+        example={"price": "100.30", "quantity": "4"},
+    ),
+    *_endpoints(
+        "cancel",
+        "Orders",
+        """Cancels an order, and the other orders of its list. The account is `default` if none is given.
+
+        With `symbol`, the order is canceled only if it is in that instrument.""",
+        ("DELETE", BY_ID, ACCOUNT, SYMBOL, VALID_FOR),
+        ("DELETE", BY_CLIENT_ID, SYMBOL, VALID_FOR),
+    ),
+    *_endpoints(
+        "cancel_all",
+        "Orders",
+        """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
+        mistake.
+
+        If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
+        The report has all of them, and the answer waits for it, whatever `wait` says.
+
+        The report counts all orders in any case. But from feature level 5 on, it has the events of only the first 1,000
+        if there are more than 10,000, or if another command comes before it in a batch. The feeds have all.""",
+        ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
+    ),
+    *_endpoints(
+        MANY,
+        "Orders",
+        """Submits commands of any kind. Returns their reports in the same order.
+
+        If an element is not a valid command, or the caller's key does not allow it, its report says so. The other
+        commands are submitted all the same. The status is 202 if a report is pending.
+
+        A body that cannot be read is refused as a whole. CBOR cannot be read if it has a tag (such as that of an
+        integer beyond 64 bits), or a key that is not text.""",
+        ("POST", "/v1/commands"),
+        example=[
+            {"op": "new", **_NEW, "quantity": "5"},
+            {"op": "cancel", "account": "alice", "client_order_id": "a1"},
+        ],
+    ),
+    *_endpoints(
+        "add_instrument",
+        "Market",
+        "Adds an instrument. With `floor_price`, `cap_price` and `quote_asset`, it is a contract.",
+        ("POST", "/v1/instruments"),
+        example={
+            "symbol": "ACME",
+            "price_decimals": 2,
+            "quantity_decimals": 0,
+            "tick_size": "0.01",
+            "lot_size": "1",
+        },
+    ),
+    *_endpoints(
+        "set_status",
+        "Market",
+        """Halts, opens or closes an instrument, or starts an auction.
+
+        The status `ended` cancels all its orders, and cannot be undone.""",
+        ("PATCH", "/v1/instruments/{symbol}"),
+        example={"status": "auction"},
+    ),
+    *_endpoints(
+        "uncross",
+        "Market",
+        "Ends an auction at its one price. `status` is the status afterwards, by default `trading`.",
+        ("POST", "/v1/instruments/{symbol}/uncross"),
+        example={"status": "trading"},
+    ),
+    *_endpoints(
+        "set_fees",
+        "Market",
+        """Changes the fees of an instrument, or with `account` those of one account. Open orders keep their
+        fees.
+
+        A fee that is missing becomes 0. With `account` and without fees, the account pays the usual fees again.""",
+        ("POST", "/v1/instruments/{symbol}/fees"),
+        example={"maker_fee": "0.05", "taker_fee": "0.1"},
+    ),
+    *_endpoints(
+        "set_limits",
+        "Market",
+        "Changes the limits of an instrument. A limit that is missing stays, and 0 removes one. Open orders stay.",
+        ("POST", "/v1/instruments/{symbol}/limits"),
+        example={"max_quantity": "1000", "price_band": "5"},
+    ),
+    *_endpoints(
+        "clear_book",
+        "Market",
+        """Cancels all orders of an instrument, of all accounts. Its status stays.
+
+        If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
+        The report has all of them, and the answer waits for it, whatever `wait` says.
+
+        The report counts all orders in any case. But from feature level 5 on, it has the events of only the first 1,000
+        if there are more than 10,000, or if another command comes before it in a batch. The feeds have all.""",
+        ("DELETE", "/v1/instruments/{symbol}/orders", VALID_FOR),
+    ),
+    *_endpoints(
+        "set_schedule",
+        "Market",
+        """Replaces the whole schedule of an instrument. An empty object removes it.
+
+        Leave out `offsets`: the node adds those of the `time_zone` for the next ten years.""",
+        ("POST", "/v1/instruments/{symbol}/schedule"),
+        example={
+            "time_zone": "Europe/Berlin",
+            "days": ["mon", "tue", "wed", "thu", "fri"],
+            "phases": [{"at": "09:00", "status": "trading"}, {"at": "17:30", "status": "closed"}],
+        },
+    ),
+    *_endpoints(
+        "settle",
+        "Market",
+        """Settles a contract that has stopped trading. This cannot be undone.
+
+        Its holders are paid in this log entry and the next ones, 1,000 in each. Their events are not in the report.""",
+        ("POST", "/v1/instruments/{symbol}/settle"),
+        example={"price": "1"},
+    ),
+    *_endpoints(
+        "add_asset",
+        "Accounts",
+        """Adds an asset, which accounts can then have. It cannot be removed.
+
+        Until it is in use, add it again to correct its `decimals`. That needs feature level 4.""",
+        ("POST", "/v1/assets"),
+        example={"asset": "USD", "decimals": 4},
+    ),
+    *_endpoints(
+        "deposit",
+        "Accounts",
+        """Adds money that came from outside to the balance of an account.
+
+        Send a deposit again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/deposits"),
+        example={"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w1"},
+    ),
+    *_endpoints(
+        "withdraw",
+        "Accounts",
+        """Takes money out of the balance of an account. Only what is free can leave.
+
+        Send a withdrawal again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/withdrawals"),
+        example={"account": "alice", "asset": "USD", "amount": "100.00", "reference": "w2"},
+    ),
+    *_endpoints(
+        "transfer",
+        "Accounts",
+        """Moves money from `account` to `to_account`. Only what is free can leave.
+
+        Send a transfer again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/transfers"),
+        example={"account": "alice", "to_account": "bob", "asset": "USD", "amount": "5.00", "reference": "t1"},
+    ),
+    *_endpoints(
+        "set_credit",
+        "Accounts",
+        "Sets how far the balance of an account may fall below zero in one asset.",
+        ("POST", "/v1/accounts/{account}/credit"),
+        example={"asset": "USD", "credit_limit": "500.00"},
+    ),
+    *_endpoints(
+        "set_account_status",
+        "Accounts",
+        "Blocks an account, or lets it trade again. `blocked` also cancels all its orders.",
+        ("PATCH", "/v1/accounts/{account}"),
+        example={"status": "blocked"},
+    ),
+    *_endpoints(
+        "cancel_after",
+        "Accounts",
+        """Cancels all orders of the account after `timeout_s` seconds, unless this is repeated before.
+        0 stops it.""",
+        ("POST", "/v1/accounts/{account}/cancel-after"),
+        example={"timeout_s": 60},
+    ),
+    *_endpoints(
+        "create_key",
+        "API keys",
+        """Creates a key. Its user creates the secret, and sends only the public key.
+
+        `raftbook account create` does both.""",
+        ("POST", "/v1/keys"),
+        example={
+            "key_id": "k3m9x2p7",
+            "name": "alice@desk-1",
+            "role": "trade",
+            "accounts": ["alice"],
+            "public_key": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",
+        },
+    ),
+    *_endpoints(
+        "revoke_key",
+        "API keys",
+        "Revokes a key. Each node refuses the key as soon as it has applied this command.",
+        ("DELETE", "/v1/keys/{key_id}", VALID_FOR),
+    ),
+    *_endpoints(
+        "raise_level",
+        "Cluster",
+        """Raises the feature level. It cannot be lowered, so no node can go back to a release that does
+        not know it.
+
+        It is refused with `feature_not_enabled` while a node runs such a release, or while this node has not heard
+        from one.""",
+        ("POST", "/v1/cluster/level"),
+        example={"level": 2},
+    ),
+    *_endpoints(
+        "add_node",
+        "Cluster",
+        "Adds a node, or changes the addresses of one. Without `is_voter`, a new node is an observer.",
+        ("POST", "/v1/cluster/nodes"),
+        example={"node_id": "n4", "peer_address": "10.0.0.4:7101", "api_address": "10.0.0.4:8101"},
+    ),
+    *_endpoints(
+        "promote_node",
+        "Cluster",
+        "Gives an observer a vote. It gets it as soon as it has caught up.",
+        ("POST", "/v1/cluster/nodes/{node_id}/promote"),
+        example={},
+    ),
+    *_endpoints(
+        "remove_node",
+        "Cluster",
+        "Removes a node. It loses its vote and then stops.",
+        ("DELETE", "/v1/cluster/nodes/{node_id}", VALID_FOR),
+    ),
+)
+
+
+def command_routes(desk: NodeDesk) -> list[EndpointRoute]:
+    many = partial(_submit_many, desk)
+    return [
+        EndpointRoute(declared, many if declared.command == MANY else partial(_submit, desk, str(declared.command)))
+        for declared in COMMAND_ENDPOINTS
+    ]
+
+
+async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Answer | Response:
+    """Answers 200 with the report if the command was accepted. For the rest, see `answer_to_unaccepted`."""
+    caller, wait_s = caller_of(request.scope), query.submission_wait_s()
+    command = desk.completed(caller, await read_command(request, query, op, desk))
+    warnings = ReportWarnings(desk.reads, caller, [command])
+    (report,) = await desk.submit(caller, [command], wait_s, warnings.look_at_receivers)
+    log_index, writer = desk.reads.state.index, desk.writer(caller)
+    warning = warnings.of([report]).get(0)
+    if report.execution is not None and report.execution.accepted:
+        return Answer(writer.document(report) if warning is None else _warned(writer, report, warning), log_index)
+    return answer_to_unaccepted(_warned(writer, report, warning), log_index, wait_s)
+
+
+async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> Answer:
+    caller, wait_s = caller_of(request.scope), query.submission_wait_s()
+    allowed, errors = desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
+    warnings = ReportWarnings(desk.reads, caller, allowed)
+    reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
+    writer = desk.writer(caller)
+    told: list[execution.Report | Json | Callable[[], Json]] = [*reports]
+    for place, warning in warnings.of(reports).items():
+        told[place] = partial(_warned, writer, reports[place], warning)  # Written when its slice has its turn.
+    for place, error in errors.items():  # In rising order, so that each gets its own place.
+        told.insert(place, refused_report(error))
+    documents = Items(told, lambda one: one() if callable(one) else writer.document(one))
+    return Answer(documents, desk.reads.state.index, status_of(reports))
+
+
+def _warned(writer: ReportWriter, report: execution.Report, warning: str | None) -> Json:
+    json = writer.json(report)
+    return json if warning is None else {**json, "warning": warning}

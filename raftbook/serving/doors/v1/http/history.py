@@ -1,0 +1,281 @@
+"""Endpoints about the past: trades, fills, transfers, settlements and ledgers. order_reads.py has ended orders."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, Literal
+
+from msgspec import Raw, structs
+from starlette.requests import Request
+
+from raftbook.formats.json import Json, decimal_text, trade_to_json
+from raftbook.formats.json import answers as documents
+from raftbook.formats.json.numbers import number_text, price_text
+from raftbook.formats.json.report_text import event_text
+from raftbook.records.feed.accounts import without_others
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.money.movements import fee_of
+from raftbook.records.history.questions import (
+    CLOSES,
+    TAKER,
+    Checksum,
+    Find,
+    FindChecksum,
+    FindExtent,
+    FindLedger,
+    Lines,
+    Page,
+)
+from raftbook.records.history.questions import Answer as Found
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.reads import Reads
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import answers
+from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
+from raftbook.serving.doors.v1.reading.query import (
+    ACCOUNT,
+    ASSET,
+    SYMBOL,
+    Parameter,
+    Query,
+    choice_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
+from raftbook.vocabulary.types import MAX_INTEGER, Side
+
+CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
+COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+HEADERS: Final = {
+    CURSOR_HEADER: "If there is more: the `cursor` of the next page. It is valid on every node.",
+    COMPLETE_HEADER: "The node knows everything from this log index on. What came before may be missing.",
+}
+
+SORT: Final = choice_parameter("sort", "Which come first.", ("newest", "oldest"), "newest")
+CURSOR: Final = Parameter(
+    "cursor",
+    {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
+    f"The {CURSOR_HEADER} of the page before.",
+)
+FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
+TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
+PAGE: Final = (
+    FROM_TIME,
+    TO_TIME,
+    SORT,
+    CURSOR,
+    integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100),
+)
+_ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
+_CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
+_CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
+OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
+_TAG: Final = "History"
+_What = Literal["trades", "fills", "orders", "transfers", "settlements"]
+
+
+async def answer_from_history(
+    desk: NodeDesk,
+    query: Query,
+    what: _What,
+    write: Callable[[Found], object],
+    **conditions: Any,
+) -> Answer:
+    """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
+    question = _question(query, what, **conditions)
+    log_index = await _settle_page(desk, query, question)
+    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
+    return Answer(Items(page.answers, write), log_index, headers=_headers_of(page))
+
+
+def _question(query: Query, what: _What, **conditions: Any) -> Find:
+    order_id, cursor = query.values.get("order_id"), query["cursor"]
+    return Find(
+        what,
+        query["limit"],
+        symbol=query.values.get("symbol"),
+        order_id=order_id,
+        from_time=query["from_time"],
+        to_time=query["to_time"],
+        cursor=cursor and tuple(map(int, cursor.split("-"))),  # Two numbers, as its pattern says.
+        newest_first=query["sort"] == "newest" and order_id is None,
+        **conditions,
+    )
+
+
+async def _settle_page(desk: NodeDesk, query: Query, page: Find) -> int:
+    """As `settle_read`. A cursor may come from a node that is ahead, and the page must not skip what lies between."""
+    return await settle_read(desk, query, least_index=0 if page.cursor is None else page.cursor[0])
+
+
+def _headers_of(page: Page | Lines) -> dict[str, str]:
+    headers = {COMPLETE_HEADER: str(page.complete_from)}
+    if page.cursor is not None:
+        headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
+    return headers
+
+
+def _ledger_line(line: Line) -> Json:
+    change = line.change
+    json: Json = {
+        **line.place._asdict(),
+        "account": change.account,
+        "asset": change.asset,
+        "amount": number_text(change.amount),
+        "balance": None if line.balance is None else number_text(line.balance),
+        "cause": change.cause,
+    }
+    names = {
+        "trade_id": line.trade_id,
+        "symbol": line.symbol,
+        "order_id": change.order_id,
+        "reference": line.reference,
+        "other_account": change.other_account,
+    }
+    return json | {name: value for name, value in names.items() if value is not None}
+
+
+class HistoryHandlers(Handlers):
+    @read_endpoint(
+        "/v1/fills", list[documents.Fill], query=(ACCOUNT, SYMBOL, _ORDER_ID, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_fills(self, request: Request, query: Query) -> Answer:
+        """The fills of an account's orders.
+
+        Without `account`, the answer has the fills of all accounts that the caller's key is for. If two of these trade
+        with each other, the trade has two fills.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._desk, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
+        )
+
+    @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_trades(self, request: Request, query: Query) -> Answer:
+        """The trades of one instrument, or of all. Each fee has the name of its asset."""
+        caller = caller_of(request.scope)
+        return await answer_from_history(
+            self._desk,
+            query,
+            "trades",
+            lambda answer: trade_document(self._with_fee_assets(answer.item), self._reads, caller),
+        )
+
+    def _with_fee_assets(self, item: bytes) -> bytes:
+        """The event does not name them where all fees are in the quote asset."""
+        trade = decode_trade(item)
+        if trade.maker_fee is None or trade.maker_fee_asset is not None:
+            return item
+        quote = self._reads.state.exchange.instruments[trade.symbol].quote_asset
+        return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
+
+    @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_transfers(self, request: Request, query: Query) -> Answer:
+        """Money that came to accounts, left them, or moved between them.
+
+        Without `account`, the answer has the transfers of all accounts that the caller's key is for.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._desk, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
+        )
+
+    @read_endpoint(
+        "/v1/settlements", list[documents.PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_settlements(self, request: Request, query: Query) -> Answer:
+        """What accounts got for their positions when contracts were settled, and their final profit.
+
+        Without `account`, the answer has the settlements of all accounts that the caller's key is for.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._desk, query, "settlements", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
+        )
+
+    @read_endpoint(
+        "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_ledger(self, request: Request, query: Query) -> Answer:
+        """Every movement of one account's money, with the balance after it: trades, fees, transfers, settlements.
+
+        The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        if accounts is None or len(accounts) != 1:
+            malformed("account", "missing; a ledger is that of one account, so name it")
+        paging = _question(query, "transfers")
+        log_index = await _settle_page(self._desk, query, paging)
+        exchange, account, asset = self._reads.state.exchange, accounts[0], query["asset"]
+        holdings = Holdings(log_index, exchange.balances(account, asset), exchange.instruments, exchange.assets)
+        question = FindLedger(account, asset, holdings, paging)
+        page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
+        return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
+
+    @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
+    async def history(self, request: Request, query: Query) -> Answer:
+        """How complete the history of this node is.
+
+        `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
+        index. It ends before `checksum_to` at a gap, at the end of the history, or after a few million items. It needs
+        a key for all accounts.
+        """
+        if query["checksum_from"] is not None:
+            caller_of(request.scope).check_sees_digests()
+        log_index = await settle_read(self._desk, query)
+        history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
+        extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        document: Json = {
+            "complete_from": extent.complete_from,
+            "kept_from": extent.removed_up_to + 1 if extent.removed_up_to else 0,
+            "gaps": [{"first": gap.after + 1, "last": gap.up_to} for gap in extent.gaps],
+        }
+        if first is not None:
+            found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
+            checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
+            document["checksum"] = checksum if found.through >= first else None
+        return Answer(document, log_index)
+
+
+def fill_document(answer: Found, reads: Reads) -> Json:
+    """One side of a trade, as the owner of the order sees it."""
+    trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
+    instrument = reads.state.exchange.instruments[trade.symbol]
+    bought = (trade.taker_side is Side.BUY) == is_taker
+    json: Json = {
+        "trade_id": trade.trade_id,
+        "log_index": trade.log_index,
+        "timestamp": trade.timestamp,
+        "symbol": trade.symbol,
+        "account": trade.taker_account if is_taker else trade.maker_account,
+        "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
+        "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
+        "side": (Side.BUY if bought else Side.SELL).label,
+        "price": price_text(trade.price, instrument),
+        "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
+        "liquidity": "taker" if is_taker else "maker",
+    }
+    if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
+        json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
+    if trade.auction:
+        json["auction"] = True
+    if answer.note & CLOSES:
+        json["closes_order"] = True
+    if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
+        json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
+    return json
+
+
+def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
+    instruments = reads.state.exchange.instruments
+    if caller.sees_all:
+        return Raw(event_text(item, instruments))
+    trade = decode_trade(item)
+    return trade_to_json(without_others(trade, caller.is_for), instruments[trade.symbol])

@@ -1,0 +1,238 @@
+"""Endpoints about instruments, books, trades and candles."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import islice
+from typing import Final
+
+from starlette.requests import Request
+
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.engine.state.order_book import BookSide, OrderBook
+from raftbook.errors import NotReadyError
+from raftbook.formats.json import Json, book_to_json, decimal_text, trade_to_json
+from raftbook.formats.json import answers as documents
+from raftbook.formats.json.market import candle_to_json, candles_to_json, level3_order_to_json
+from raftbook.formats.json.numbers import price_text
+from raftbook.formats.json.views import listing_writer
+from raftbook.market_data.candles import CANDLE_INTERVALS
+from raftbook.records.feed import Feed
+from raftbook.records.feed.accounts import without_others
+from raftbook.records.history.items import trade_id_of
+from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http.answers import Tickers
+from raftbook.serving.doors.v1.http.endpoint import Answer, Copy, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
+from raftbook.serving.doors.v1.reading.query import (
+    SYMBOL,
+    TRUE,
+    Query,
+    choice_parameter,
+    flag_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.serving.server.formats.slices import Items
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
+
+MAX_BOOK_DEPTH: Final = 5_000
+"""Price levels of each side, or orders. Without `depth`, this is the number of levels."""
+MAX_BOOK_ORDERS: Final = 25_000
+"""Orders of each side without `depth`."""
+DAYS_TIMEOUT_S: Final = 1.0
+"""Tickers are answered without the figures of the day if the history takes longer."""
+
+_TAG: Final = "Market"
+_DEPTH: Final = integer_parameter(
+    "depth",
+    "How many price levels to return for each side, or orders at level 3.",
+    minimum=1,
+    maximum=MAX_BOOK_DEPTH,
+    default=MAX_BOOK_DEPTH,
+)
+_LEVEL: Final = integer_parameter(
+    "level", "`2` returns price levels, `3` returns each order.", minimum=2, maximum=3, default=2
+)
+_FROM_TRADE_ID: Final = integer_parameter(
+    "from_trade_id", "The id of the first trade to return. Default: return the latest trades."
+)
+_TRADES: Final = integer_parameter("limit", "How many trades to return at most.", minimum=1, maximum=1_000, default=100)
+_ALL: Final = flag_parameter("all", "Also return the instruments that have ended and have no positions.")
+_INTERVAL: Final = choice_parameter("interval", "The length of a candle.", CANDLE_INTERVALS, "1m")
+_CANDLES: Final = integer_parameter(
+    "limit",
+    "How many candles to return, counted back from the latest.",
+    minimum=1,
+    maximum=1_500,
+    default=500,
+)
+_BEFORE: Final = time_parameter(
+    "to_time", "Return the latest candles that begin before this time.", default=MAX_INTEGER
+)
+
+
+class MarketHandlers(Handlers):
+    @read_endpoint("/v1/book/{symbol}", documents.Book, documents.OrderByOrderBook, query=(_DEPTH, _LEVEL), tag=_TAG)
+    async def book(self, _: Request, query: Query) -> Copy:
+        """The order book. Level 2 has a pair (price, displayed quantity) for each price, level 3 has every order.
+
+        Without `depth`, it has the best 5,000 levels of each side, or at level 3 the first 25,000 orders of each side.
+        The stream's channel `l3` has all of them.
+
+        If the instrument is not trading, the book has its `status`. During an auction it also has the `indication`, and
+        the sides may cross.
+        """
+        await settle_read(self._desk, query)
+        return read_book(lambda: self._reads.state, query)
+
+    @read_endpoint(
+        "/v1/trades/{symbol}",
+        list[documents.Trade],
+        query=(_FROM_TRADE_ID, _TRADES),
+        tag=_TAG,
+        headers={COMPLETE_HEADER: HEADERS[COMPLETE_HEADER]},
+    )
+    async def trades(self, request: Request, query: Query) -> Answer:
+        """Trades by rising trade id: the latest ones, or those from `from_trade_id` on.
+
+        `/v1/trades` can also return the trades of a period, and those of all instruments.
+        """
+        symbol, first = query["symbol"], query["from_trade_id"]
+        caller = caller_of(request.scope)
+        log_index = await settle_read(self._desk, query)
+        instrument = self._reads.state.exchange.instruments[symbol]
+        kept = self._reads.state.exchange.books[symbol].trades[-TRADES_KEPT:]
+        if first is not None and len(kept) == TRADES_KEPT and trade_id_of(kept[0]) > first:
+            question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
+            page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
+            older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
+            return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
+        trades = self._reads.state.recent_trades(symbol, first, query["limit"])
+        return Answer(
+            Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
+        )
+
+    @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL,), tag=_TAG)
+    async def list_instruments(self, _: Request, query: Query) -> Answer:
+        """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
+        log_index = await settle_read(self._desk, query)
+        exchange, now, wants_all = self._reads.state.exchange, self._reads.log_time_now, query["all"] in TRUE
+        listed = [
+            listing_writer(exchange, symbol, now)
+            for symbol, book in exchange.books.items()
+            if wants_all or not _is_over(book)
+        ]
+        return Answer(Items(listed, lambda write: write()), log_index)
+
+    @read_endpoint(
+        "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
+    )
+    async def list_candles(self, request: Request, query: Query) -> Answer:
+        """As `/v1/candles/{symbol}`."""
+        return await self.candles(request, query)
+
+    @read_endpoint("/v1/candles/{symbol}", documents.Candles, query=(_INTERVAL, _BEFORE, _CANDLES), tag=_TAG)
+    async def candles(self, _: Request, query: Query) -> Answer:
+        """The latest candles, oldest first. The last one may still change.
+
+        An interval without a trade has no candle. For earlier candles, pass the `start` of the first one as `to_time`.
+        """
+        symbol, interval = query["symbol"], query["interval"]
+        log_index = await settle_read(self._desk, query)
+        instrument = self._reads.state.exchange.instruments[symbol]
+        question = FindCandles(symbol, interval, query["limit"], query["to_time"])
+        found = await self._reads.history.ask(question, Candles, timeout_s=query["wait_s"])
+        return Answer(
+            candles_to_json(symbol, interval, log_index, found.candles, instrument, found.known_from), log_index
+        )
+
+    @read_endpoint("/v1/tickers", Tickers, tag=_TAG)
+    async def tickers(self, _: Request, query: Query) -> Answer:
+        """A summary of all markets, in the order in which instruments were added.
+
+        The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
+        """
+        await settle_read(self._desk, query)
+        days = await self._days()
+        exchange, feed, log_index = self._reads.state.exchange, self._reads.feed, self._reads.state.index
+        document: Json = {
+            "log_index": log_index,
+            "timestamp": exchange.time,
+            "submissions_executed": sum(exchange.watermarks.values()),
+            "orders_accepted": exchange.registry.last_order_id,
+            "trades_executed": exchange.journal.last_trade_id,
+            "tickers": [_ticker(feed, symbol, days) for symbol in feed],
+        }
+        return Answer(document, log_index)
+
+    async def _days(self) -> Days:
+        exchange = self._reads.state.exchange
+        try:
+            return await self._reads.history.ask(
+                FindDays(tuple(exchange.books), exchange.time), Days, timeout_s=DAYS_TIMEOUT_S
+            )
+        except NotReadyError:
+            return Days({})
+
+
+def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Copy:
+    """The answer to GET /v1/book, from a state that has the symbol."""
+    symbol, level = query["symbol"], query["level"]
+    depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
+    book = state().exchange.books[symbol]
+    size = sum(min(depth, len(side.levels) if level == 2 else side.order_count) for side in (book.bids, book.asks))
+    return Copy(size, lambda: state().index, lambda: _book(state(), symbol, level, depth))
+
+
+def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Json:
+    book = state.exchange.books[symbol]
+    instrument = book.instrument
+    bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
+    document = book_to_json(symbol, state.index, bids, asks, instrument, book.status, book.indication)
+    if level == 3:
+        document["bids"] = _resting(book.bids, depth, instrument)
+        document["asks"] = _resting(book.asks, depth, instrument)
+    return document
+
+
+def _is_over(book: OrderBook) -> bool:
+    contract = book.listing.contract
+    return book.status is TradingStatus.ENDED and (contract is None or not contract.holders)
+
+
+def _resting(side: BookSide, count: int, instrument: Instrument) -> Items:
+    """The first `count` orders as the market may see them: without accounts and hidden quantities."""
+    orders = (
+        (order.order_id, level.price, order.leaves_quantity - order.hidden_quantity)
+        for level in side.best_levels()
+        for order in level
+    )
+    return Items(list(islice(orders, count)), lambda order: level3_order_to_json(order, instrument))
+
+
+def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
+    book = feed.exchange.books[symbol]
+    prices, quantities = book.instrument.price_decimals, book.instrument.quantity_decimals
+    json: Json = {"symbol": symbol, "status": book.status.label, "sequence": book.sequence}
+    for name, level in (("best_bid", book.bids.best), ("best_ask", book.asks.best)):
+        if level is not None:
+            json[name] = [price_text(level.price, book.instrument), decimal_text(level.quantity, quantities)]
+    if book.last_price is not None:
+        json["last_price"] = price_text(book.last_price, book.instrument)
+    json |= {
+        "bid_levels": len(book.bids.levels),
+        "ask_levels": len(book.asks.levels),
+        "resting_orders": feed.resting_order_count(symbol),
+    }
+    for name, candle in zip(("day", "last_24_hours"), days.days.get(symbol, ()), strict=False):
+        if candle is not None:
+            json[name] = {
+                **candle_to_json(candle, book.instrument),
+                "notional": decimal_text(candle.notional + book.instrument.floor * candle.volume, prices + quantities),
+            }
+    return json

@@ -1,0 +1,57 @@
+"""GET /metrics: figures for Prometheus about a node or a gateway, its process, its HTTP interface and its stream."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+from prometheus_client import ProcessCollector, exposition
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.serving.desk.feeds.delivery import FeedFigures
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http.endpoint import Endpoint
+from raftbook.serving.doors.v1.reading.query import Query
+
+TEXT: Final = "text/plain"
+OF_ALL_ACCOUNTS: Final = ("raftbook_deposited",)
+"""Metrics that only a key for all accounts may read."""
+
+
+class MetricsHandlers:
+    """Reports the metrics of all `sources` and of the process."""
+
+    def __init__(self, *sources: Callable[[], Iterable[Metric]]) -> None:
+        self._sources = (*sources, ProcessCollector(registry=None).collect)
+
+    @Endpoint("GET", "/metrics", (str,), "Cluster", media_types=(TEXT,))
+    async def metrics(self, request: Request, _: Query) -> Response:
+        """Figures for Prometheus, in its text format. `raftbook_deposited` needs a key for all accounts."""
+        hidden = () if caller_of(request.scope).sees_all else OF_ALL_ACCOUNTS
+        shown = _Metrics(metric for source in self._sources for metric in source() if metric.name not in hidden)
+        return Response(exposition.generate_latest(shown), media_type=f"{TEXT}; version=0.0.4; charset=utf-8")
+
+
+class _Metrics(Collector):
+    def __init__(self, metrics: Iterable[Metric]) -> None:
+        self._metrics = metrics
+
+    def collect(self) -> Iterable[Metric]:
+        return self._metrics
+
+
+def stream_connections(count: int) -> Metric:
+    return GaugeMetricFamily("raftbook_feed_connections", "Open connections to the stream.", value=count)
+
+
+def feed_metrics(figures: FeedFigures) -> Iterator[Metric]:
+    yield GaugeMetricFamily("raftbook_feed_subscribers", "Active subscriptions to feeds.", value=figures.subscriptions)
+    for name, documentation, value in (
+        ("dropped_subscribers", "Connections closed because the client read too slowly.", figures.dropped),
+        ("messages_sent", "Feed messages sent to subscribers.", figures.messages_sent),
+        ("sent_bytes", "Feed bytes sent to subscribers.", figures.bytes_sent),
+    ):
+        yield CounterMetricFamily(f"raftbook_feed_{name}", documentation, value=value)

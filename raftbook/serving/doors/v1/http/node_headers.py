@@ -1,0 +1,113 @@
+"""The headers in which a node says who it is, and those in which a client says which cluster it means."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+from urllib.parse import quote
+
+from starlette.types import ASGIApp, Scope
+
+from raftbook.errors import NotReadyError, ProblemError
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.serving.server.formats.headers import header_of
+from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
+from raftbook.serving.server.middleware import AnswerHeaders, Checked
+
+_NODE: Final = NODE_HEADER.lower().encode()
+_CLUSTER: Final = CLUSTER_HEADER.lower().encode()
+_CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
+_LOG_TIME: Final = LOG_TIME_HEADER.lower().encode()
+_STALE: Final = STALE_HEADER.lower().encode()
+_IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
+"""A key in the scope of a request."""
+
+_ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
+_MARKET_PATHS: Final = (
+    "/v1/accounts/",
+    "/v1/assets",
+    "/v1/balances",
+    "/v1/book/",
+    "/v1/candles",
+    "/v1/fills",
+    "/v1/instruments",
+    "/v1/ledger",
+    "/v1/orders",
+    "/v1/settlements",
+    "/v1/tickers",
+    "/v1/trades",
+    "/v1/transfers",
+)
+"""Answers about the node itself and its cluster are never out of date."""
+
+
+class Node(Protocol):
+    """What the headers tell of a node, or of an instance. See `NodeService`."""
+
+    @property
+    def origin(self) -> str: ...
+    @property
+    def cluster_id(self) -> str | None: ...
+    @property
+    def earlier_cluster_ids(self) -> tuple[str, ...]: ...
+    @property
+    def log_time_now(self) -> int: ...
+    @property
+    def stale_since(self) -> int | None: ...
+
+
+def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp:
+    cluster = quote(cluster_name)
+
+    def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
+        """The node and its start, which clients include in signatures, and the cluster. Its own clients learn more."""
+        headers = []
+        if _IS_FOR_THIS_CLUSTER in scope:
+            headers.append((_LOG_TIME, b"%d" % service.log_time_now))
+            is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
+            if is_market_read and (since := service.stale_since) is not None:
+                headers.append((_STALE, b"%d" % since))
+        headers += (_NODE, service.origin.encode()), (_CLUSTER, cluster.encode())
+        if (cluster_id := service.cluster_id) is not None:
+            headers.append((_CLUSTER_ID, cluster_id.encode()))
+        return headers
+
+    def check_cluster(scope: Scope) -> None:
+        """A client may try an old address again, where another cluster runs now."""
+        expected = header_of(scope, _CLUSTER)
+        if expected not in (None, cluster):
+            detail = (
+                f"this node belongs to cluster {cluster}, and the request is for cluster {expected}; nothing was done; "
+                "check the address"
+            )
+            raise ProblemError(421, "wrong_cluster", detail)
+        if (expected_id := header_of(scope, _CLUSTER_ID)) is not None:
+            _check_cluster_id(service, expected_id, scope["path"])
+        scope[_IS_FOR_THIS_CLUSTER] = True
+
+    return AnswerHeaders(Checked(app, check_cluster), tell_of_node)
+
+
+def _check_cluster_id(service: Node, expected_id: str, path: str) -> None:
+    """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
+    cluster_id, expected_id = service.cluster_id, expected_id[:64]
+    if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
+        return
+    if cluster_id is None:
+        detail = (
+            f"the request is for the cluster with the id {expected_id}, and this node does not know the id of its "
+            "cluster yet; nothing was done; use another node"
+        )
+        raise problem_of(NotReadyError(detail))
+    is_successor = expected_id in service.earlier_cluster_ids
+    if is_successor:
+        detail = (
+            f"this cluster has the id {cluster_id}, and was recovered or restored from the one that the request is for "
+            f"({expected_id}); nothing was done. It may lack the latest orders and trades: connect anew, and read your "
+            "orders and balances again"
+        )
+    else:
+        detail = (
+            f"this node belongs to the cluster with the id {cluster_id}, and the request is for {expected_id}, from "
+            "which it was not recovered or restored; nothing was done; check the address"
+        )
+    raise ProblemError(421, "wrong_cluster", detail, members={"cluster_id": cluster_id, "is_successor": is_successor})

@@ -1,0 +1,179 @@
+"""HTTP at an instance: the endpoints of a node. Books are local, and all else is forwarded with the instance's key."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final, cast
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.basics.near_names import check_symbol
+from raftbook.errors import InvalidNoteError, NotReadyError, ProblemError, VenueFaultError
+from raftbook.formats.json import Json
+from raftbook.notary.checkpoints import Checkpoint
+from raftbook.notary.notes import MOST_NOTE_BYTES
+from raftbook.serving.doors.v1.group.endpoints import GroupHandlers
+from raftbook.serving.doors.v1.http.accounts import AccountHandlers
+from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
+from raftbook.serving.doors.v1.http.commands import COMMAND_ENDPOINTS
+from raftbook.serving.doors.v1.http.endpoint import (
+    MANY,
+    Answer,
+    Copy,
+    Endpoint,
+    EndpointRoute,
+    Handler,
+    declarations_of,
+    routes_of,
+)
+from raftbook.serving.doors.v1.http.fix_sessions import FixSessionHandlers
+from raftbook.serving.doors.v1.http.history import HistoryHandlers
+from raftbook.serving.doors.v1.http.market import MarketHandlers, read_book
+from raftbook.serving.doors.v1.http.openapi import OpenApiHandlers
+from raftbook.serving.doors.v1.http.order_reads import OrderReadHandlers
+from raftbook.serving.doors.v1.reading.query import Parameter, Query
+from raftbook.serving.doors.v1.shards.endpoints import ForwardingHandlers, answer_with, as_on_nodes
+from raftbook.serving.doors.v1.signed.notes import TEXT, VoterHandlers
+from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
+from raftbook.serving.doors.v1.signed.tape import TapeHandlers
+from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
+from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.instance.desk import InstanceDesk
+from raftbook.serving.server.formats.problems import malformed
+
+CLUSTER_S: Final = 1.0
+"""How long GET /v1/cluster waits for the venue."""
+
+_IS_INSTANCE: Final = {"is_instance": True}
+_TAG: Final = "Instance"
+_OF_NODES: Final = (
+    OrderReadHandlers,
+    MarketHandlers,
+    InstrumentHandlers,
+    AccountHandlers,
+    HoldingHandlers,
+    HistoryHandlers,
+    ClusterHandlers,
+    FixSessionHandlers,
+    GroupHandlers,
+    VoterHandlers,
+    TapeHandlers,
+    ReceiptHandlers,
+    OpenApiHandlers,
+)
+_CHECKPOINT: Final = Parameter(
+    "checkpoint", {"type": "string", "maxLength": MOST_NOTE_BYTES}, "Another participant's file.", required=True
+)
+
+
+class InstanceHandlers(ForwardingHandlers):
+    def __init__(self, desk: InstanceDesk, cluster: Mapping[str, Any]) -> None:
+        """`cluster` is the venue's answer to GET /v1/cluster."""
+        super().__init__(desk.shards, desk.limits)
+        self._last_cluster = cluster
+        self._venue = desk.venue
+        self._auditor = desk.auditor
+
+    def routes(self) -> list[EndpointRoute]:
+        own: dict[str, Handler] = {
+            "/v1/book/{symbol}": self._book,
+            "/v1/cluster": self._cluster,
+            "/v1/submissions/{origin}/{sequence}": self._submission,
+            "/healthz": self._alive,
+            "/readyz": self._ready,
+        }
+        routes = [
+            as_on_nodes(one, self._commands if one.command == MANY else partial(self._command, str(one.command)))
+            for one in COMMAND_ENDPOINTS
+        ]
+        for declared in (
+            one for kind in _OF_NODES for method in vars(kind).values() for one in declarations_of(method)
+        ):
+            handler: Handler = partial(self._read, declared)
+            if declared.method != "GET":
+                handler = self._refuse
+            elif declared.media_types == (TEXT,):
+                handler = self._signed
+            routes.append(as_on_nodes(declared, own.get(declared.path, handler)))
+        return [*routes, *routes_of(self)]
+
+    # What is forwarded.
+
+    async def _read(self, declared: Endpoint | None, request: Request, query: Query) -> Answer:
+        waits = any(name in query for name in ("at_least", "consistency", "cursor", "wait_s"))
+        wait_s = query.values.get("wait_s", 0.0) if waits or declared is None else 0.0
+        answer = await self._venue.read(request.scope["raw_path"].decode(), request.query_params, wait_s=wait_s)
+        names = () if declared is None else declared.headers
+        headers = {name: answer.headers[name] for name in names if name in answer.headers}
+        return Answer(answer.document, answer.log_index or None, headers=headers)
+
+    async def _cluster(self, request: Request, query: Query) -> Answer:
+        """Clients ask this first. They can read the local books while no node answers, so this answers even then."""
+        try:
+            async with asyncio.timeout(None if query.given else CLUSTER_S):
+                answer = await self._read(None, request, query)
+        except (TimeoutError, ProblemError) as error:
+            if query.given or getattr(error, "status", 503) != 503:
+                raise
+            nodes = [{**node, "reachable": False, "role": None} for node in self._last_cluster["nodes"]]
+            return Answer({**self._last_cluster, "leader": None, "quorum": False, "nodes": nodes, **_IS_INSTANCE}, None)
+        self._last_cluster = cast("Json", answer.document)
+        return answer._replace(document={**self._last_cluster, **_IS_INSTANCE})
+
+    async def _submission(self, request: Request, query: Query) -> Answer:
+        answer = await self._read(None, request, query)
+        reports: list[Any] = answer.document if isinstance(answer.document, list) else [answer.document]
+        return answer._replace(status=answer_with(reports, None).status)
+
+    async def _signed(self, request: Request, _: Query) -> Response:
+        """A node signs alone. Here the answer has the signatures of a majority."""
+        client, parameters = self._venue.client, dict(request.query_params)
+        if request.url.path == "/v1/receipts/balance" and "before" not in parameters:
+            parameters["before"] = str(await client.log_time())
+        note = await client.signed(request.url.path, parameters, self._auditor.voters)
+        return Response(note, media_type=TEXT)
+
+    async def _refuse(self, _: Request, __: Query) -> Answer:
+        raise ProblemError(403, "not_at_instance", "an instance forwards only commands and reads; ask a node")
+
+    # What is local.
+
+    async def _book(self, _: Request, query: Query) -> Copy:
+        follower, at_least, wait_s = self._auditor.follower, query["at_least"], query["wait_s"]
+        if at_least is not None and "consistency" in query:
+            malformed("at_least", "cannot be combined with consistency; leave one of them out")
+        if query["consistency"] == "linearizable":
+            asked = {"consistency": "linearizable", "wait_s": str(wait_s)}
+            at_least = (await self._venue.read("/v1/cluster", asked, wait_s=wait_s)).log_index
+        if not await follower.reach(lambda: follower.feed.index >= (at_least or 0), wait_s):
+            raise NotReadyError(f"the books of this instance have not reached log index {at_least}; try again")
+        check_symbol(query["symbol"], follower.feed)
+        return read_book(lambda: follower.feed, query)
+
+    async def _alive(self, _: Request, __: Query) -> Answer:
+        return Answer({"status": "alive"}, None)
+
+    async def _ready(self, _: Request, __: Query) -> Answer:
+        if self._auditor.stale_since is not None:
+            raise NotReadyError("the books of this instance are not confirmed; `raftbook instance status` says why")
+        return Answer({"status": "ready", "leader": None}, None)
+
+    @Endpoint("GET", "/v1/instance", (dict,), _TAG)
+    async def status(self, _: Request, __: Query) -> Answer:
+        """What the voters have confirmed, and the periods that the instance has not checked."""
+        return Answer(self._auditor.status(), self._auditor.follower.feed.index)
+
+    @Endpoint("POST", "/v1/instance/compare", (dict,), _TAG, query=(_CHECKPOINT,))
+    async def compare(self, _: Request, query: Query) -> Answer:
+        """Compares another participant's checkpoint with the own history. If they differ, the instance stops."""
+        try:
+            other = Checkpoint.parse(query["checkpoint"])
+            await self._auditor.compare(other)
+        except InvalidNoteError as error:
+            raise ProblemError(400, InvalidNoteError.code, str(error)) from error
+        except VenueFaultError as fault:
+            raise ProblemError(409, fault.code, str(fault)) from fault
+        return Answer({"status": "same", "size": other.size}, None)

@@ -1,0 +1,150 @@
+"""Serves the pages of traders and operators (web/) and the API reference (reference_page/), without a build step.
+
+Redoc (MIT, https://github.com/Redocly/redoc) shows the reference. Its licences are in vendor/. The node reads the files
+once, when it starts, and serves them by their exact names, so no path leads out of the folder.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from raftbook.basics.near_names import nearest
+from raftbook.errors import ProblemError
+from raftbook.serving.server.formats.media_types import weights_in
+
+_MEDIA_TYPES: Final[Mapping[str, str]] = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".woff2": "font/woff2",
+    ".txt": "text/plain; charset=utf-8",
+}
+_REFERENCE_POLICY: Final = (
+    "default-src 'none'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    "style-src 'self' 'unsafe-inline'; "  # Redoc makes styles while it runs.
+    "worker-src blob:; "  # Redoc's search is a worker.
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+
+_ASK_EACH_TIME: Final = "no-cache"
+"""The browser keeps the file, but asks each time whether it has changed. So an upgrade is visible at once."""
+_KEEP_FOR_A_YEAR: Final = "public, max-age=31536000, immutable"
+"""For vendor/, where file names contain the version."""
+
+
+class Asset:
+    """A file of a page. `name` is its path. A KeyError means that its ending has no media type yet."""
+
+    def __init__(self, name: str, body: bytes) -> None:
+        self._ending = name[name.rindex(".") :]
+        self.body = body
+        self.media_type = _MEDIA_TYPES[self._ending]
+        self.cache_control = _KEEP_FOR_A_YEAR if name.startswith("vendor/") else _ASK_EACH_TIME
+        self.digest = hashlib.sha256(body).hexdigest()[:32]
+
+    @cached_property
+    def compressed(self) -> bytes | None:
+        """The file as gzip, or None if that is not smaller. Made on the first request, so that nodes start faster."""
+        if self._ending == ".woff2":
+            return None  # It is compressed already.
+        compressed = gzip.compress(self.body, compresslevel=6, mtime=0)
+        return compressed if len(compressed) < len(self.body) else None
+
+
+def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
+    """The pages and the API reference. `api_addresses` returns the addresses (HOST:PORT) of all nodes now."""
+
+    def policy(request: Request) -> str:
+        return content_security_policy(api_addresses(), secure=request.url.scheme == "https")
+
+    return [
+        *_routes("/", "/assets", "web", policy),
+        _page_route("/admin", load_assets()["admin.html"], policy),
+        _page_route("/ranking", load_assets()["group/ranking.html"], policy),
+        *_routes("/docs", "/docs", "reference_page", lambda _: _REFERENCE_POLICY),
+    ]
+
+
+def _routes(page_path: str, files_path: str, folder: str, policy: Callable[[Request], str]) -> list[Route]:
+    """The routes of a page and its other files."""
+    assets = load_assets(folder)
+
+    async def file(request: Request) -> Response:
+        name = request.path_params["name"]
+        if name in assets:
+            return _answer_with(request, assets[name], {})
+        near = nearest(name, assets)
+        hint = f"near: {', '.join(near)}" if near else f"open {page_path} for the page"
+        raise ProblemError(404, "no_such_asset", f"there is no file {name[:200]!a} here; {hint}")
+
+    files = Route(f"{files_path}/{{name:path}}", file, methods=["GET"])
+    return [_page_route(page_path, assets["index.html"], policy), files]
+
+
+def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Route:
+    async def page(request: Request) -> Response:
+        return _answer_with(request, asset, {"Content-Security-Policy": policy(request)})
+
+    return Route(path, page, methods=["GET"])
+
+
+@cache
+def load_assets(folder: str = "web") -> Mapping[str, Asset]:
+    """Every file in `folder`, by its path in the folder."""
+    root = Path(__file__).parent / folder
+    files = {file.relative_to(root).as_posix(): file for file in root.rglob("*") if file.is_file()}
+    return {name: Asset(name, file.read_bytes()) for name, file in files.items() if not file.name.startswith(".")}
+
+
+def content_security_policy(api_addresses: Sequence[str], *, secure: bool) -> str:
+    """Allows scripts, styles, fonts and images of this node only, and connections to the nodes of this cluster only."""
+    schemes = ("https", "wss") if secure else ("http", "ws")
+    # A policy cannot contain IPv6 addresses. To fail over between such nodes, the page needs host names.
+    named = [address for address in api_addresses if not address.startswith("[")]
+    nodes = " ".join(f"{scheme}://{address}" for address in named for scheme in schemes)
+    return "; ".join(
+        (
+            "default-src 'none'",
+            "script-src 'self'",
+            "style-src 'self'",
+            "img-src 'self'",
+            "font-src 'self'",
+            f"connect-src 'self' {nodes}".rstrip(),
+            "base-uri 'none'",
+            "form-action 'none'",
+            "frame-ancestors 'none'",
+            "require-trusted-types-for 'script'",
+        )
+    )
+
+
+def _answer_with(request: Request, asset: Asset, headers: Mapping[str, str]) -> Response:
+    """The file, or 304 if the browser already has it. The compressed file has an ETag of its own."""
+    compressed = asset.compressed if weights_in(request.headers.get("accept-encoding", "")).get("gzip") else None
+    etag = f'"{asset.digest}"' if compressed is None else f'"{asset.digest}-gzip"'
+    headers = {
+        **headers,
+        "ETag": etag,
+        "Cache-Control": asset.cache_control,
+        "Vary": "Accept-Encoding",
+        "X-Content-Type-Options": "nosniff",
+        "Referrer-Policy": "no-referrer",
+        "Cross-Origin-Opener-Policy": "same-origin",
+        "Cross-Origin-Resource-Policy": "same-origin",
+    }
+    known = {tag.strip().removeprefix("W/") for tag in request.headers.get("if-none-match", "").split(",")}
+    if etag in known or "*" in known:
+        return Response(status_code=304, headers=headers)
+    if compressed is not None:
+        headers["Content-Encoding"] = "gzip"
+    return Response(compressed or asset.body, media_type=asset.media_type, headers=headers)

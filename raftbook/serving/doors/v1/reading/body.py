@@ -1,0 +1,206 @@
+"""Strict reading of request bodies, in JSON or CBOR. Their size is checked first.
+
+CBOR becomes JSON, so that one set of checks is enough.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, TypeVar
+
+import cbor2
+import msgspec
+from starlette.requests import Request
+
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import (
+    command_from_fields,
+    command_from_json,
+    fields_from_json,
+    value_of_field,
+)
+from raftbook.formats.json.commands import MAX_COMMAND_JSON_BYTES, Source, json_from_fields
+from raftbook.formats.json.repeated_fields import repeated_field
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.request import random_client_order_id
+from raftbook.serving.doors.callers import caller_of, desk_of
+from raftbook.serving.doors.v1.reading.query import Query
+from raftbook.serving.server.formats.bodies import read_body
+from raftbook.serving.server.formats.media_types import CBOR, body_media_type
+from raftbook.serving.server.formats.problems import malformed
+from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
+from raftbook.vocabulary.commands import Command
+
+PART: Final = 250
+"""How many commands of an array are read in one turn of the loop. It takes 2 ms in JSON, 4 ms in CBOR."""
+
+_MAX_DEPTH: Final = 4
+"""An array of maps of plain values needs two. The orders of a list need two more."""
+_BREAK: Final = b"\xff"
+_INDEFINITE: Final = 31
+_LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
+
+_EMPTY_BODIES: Final = (b"", b"{}", b"[]", b'""', b"null", b"\xa0", b"\xf6")
+"""The last two are the empty map and the null of CBOR."""
+_ReadT = TypeVar("_ReadT")
+_array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
+
+
+_random_id: Final = random_client_order_id
+
+
+def command_reader(desk: NodeDesk, caller: Caller) -> Callable[[Source], Command]:
+    """Reads a command of any kind that `caller` has sent. It raises InvalidCommandError."""
+    admit, decimals = desk.admission(caller), desk.decimals(caller)
+    return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit, decimals=decimals)
+
+
+async def read_command(request: Request, query: Query, op: str, desk: NodeDesk) -> Command:
+    """The command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
+    body = await _read_object(request, desk.limits)
+    caller = caller_of(request.scope)
+    admit, decimals = desk.admission(caller), desk.decimals(caller)
+    if outside := _fields_outside(query):
+        return command_from_fields(op, _joined(body, outside), admit=admit, decimals=decimals)
+    return command_from_json(body, op, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals)
+
+
+async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> dict[str, object]:
+    """The fields of a command that another program will read. Raises the same errors as `read_command`."""
+    return _joined(await _read_object(request, limits), _fields_outside(query))
+
+
+async def read_document(request: Request, limits: LimitsConfig, kind: type[_ReadT]) -> _ReadT:
+    """A body that is no command. Raises the same errors as `read_command`."""
+    is_cbor = body_media_type(request) == CBOR
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
+    try:
+        return msgspec.convert(fields_from_cbor(body), kind) if is_cbor else msgspec.json.decode(body, type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        malformed("body", str(error)[:200])
+
+
+async def read_array(
+    request: Request, limits: LimitsConfig, read: Callable[[Source], _ReadT]
+) -> list[_ReadT | InvalidCommandError]:
+    """What `read` returns for each element of the body's array, or its InvalidCommandError.
+
+    Raises an error if the body is not an array, or has too many elements.
+    """
+    is_cbor = body_media_type(request) == CBOR
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
+    most = limits.max_commands_per_request
+    found: list[_ReadT | InvalidCommandError] = []
+    for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
+        if found and len(found) % PART == 0:
+            await desk_of(request.scope).slices.turn()
+        try:
+            found.append(read(json_from_cbor(element) if is_cbor else element))
+        except InvalidCommandError as error:
+            found.append(error)
+    return found
+
+
+def _elements_from_json(body: bytes, most: int) -> Iterable[object]:
+    try:
+        elements = _array_decoder.decode(body)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        problem = f'the body must be a JSON array of commands, such as [{{"op": "new", …}}]: {error}'
+        raise InvalidCommandError(problem) from error
+    if len(elements) > most:
+        raise InvalidCommandError(f"the array has {len(elements)} commands; send at most {most} at a time")
+    return elements
+
+
+async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
+    """The body as JSON. A DELETE needs none."""
+    if request.method == "DELETE" and await has_no_fields(request, limits.max_body_bytes):
+        return b"{}"
+    is_cbor = body_media_type(request) == CBOR
+    body = await read_body(request.scope, request.receive, limits.max_body_bytes)
+    if is_cbor:
+        return json_from_cbor(fields_from_cbor(body))
+    # Entering and replacing orders must be fast, and this check reads the body again.
+    is_order = request.method != "DELETE" and request.scope["path"].startswith("/v1/orders")
+    if not is_order and len(body) <= MAX_COMMAND_JSON_BYTES and (fault := repeated_field(body)):
+        raise InvalidCommandError(fault)
+    return body
+
+
+async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
+    """Whether the body is missing or says nothing. Some libraries send `{}` with every request, and PHP sends `[]`."""
+    body = await read_body(request.scope, request.receive, max_body_bytes)
+    return b"".join(body.split()) in _EMPTY_BODIES
+
+
+def _fields_outside(query: Query) -> dict[str, object]:
+    """The fields of a command that are in its path and query."""
+    return {name: query[name] for name in query.given if name not in ("wait", "wait_s")}
+
+
+def _joined(body: bytes, outside: dict[str, object]) -> dict[str, object]:
+    fields = fields_from_json(body, may_add_op=False)
+    for name, value in outside.items():
+        if name in fields and str(value_of_field(fields[name])) != str(value):
+            malformed(name, "the path or the query has another value for this; leave it out of the body")
+    return {**fields, **outside}
+
+
+# --- CBOR -------------------------------------------------------------------------------------------------------------
+
+
+def fields_from_cbor(data: bytes) -> dict[str, object]:
+    """The fields of one CBOR map. Raises InvalidCommandError."""
+    stream = io.BytesIO(data)
+    fields = _next_value(stream)
+    if stream.tell() != len(data):
+        raise InvalidCommandError("there are extra bytes after the CBOR map; send only one map")
+    return _checked_fields(fields)
+
+
+def elements_from_cbor(data: bytes, most: int) -> Iterator[object]:
+    """The elements of a CBOR array, decoded one at a time. Raises InvalidCommandError if it is not a valid array.
+
+    The head of an array has the number of its elements, or a break ends them (RFC 8949, section 3).
+    """
+    length = data[0] - ARRAY if data else -1
+    length_bytes = _LENGTH_BYTES.get(length, 0)
+    is_indefinite = length == _INDEFINITE
+    if not (0 <= length < 24 or length_bytes or is_indefinite):
+        raise InvalidCommandError("the body must be one CBOR array of commands")
+    if length_bytes:
+        length = int.from_bytes(data[1 : 1 + length_bytes], "big")
+    stream = io.BytesIO(data)
+    stream.seek(1 + length_bytes)
+    count = 0
+    while data[stream.tell() : stream.tell() + 1] != _BREAK if is_indefinite else count < length:
+        count += 1
+        if max(count, 0 if is_indefinite else length) > most:
+            raise InvalidCommandError(f"the array has more than {most} commands; send at most {most} at a time")
+        yield _next_value(stream)
+    if stream.tell() + is_indefinite != len(data):
+        raise InvalidCommandError("the body must be one CBOR array of commands, without extra bytes after it")
+
+
+def json_from_cbor(value: object) -> bytes:
+    """A CBOR map as a JSON object. Raises InvalidCommandError for values that no command has."""
+    return json_from_fields(_checked_fields(value))
+
+
+def _next_value(stream: io.BytesIO) -> object:
+    decoder = cbor2.CBORDecoder(stream, max_depth=_MAX_DEPTH, allow_duplicate_keys=False, **WITHOUT_TAGS)
+    try:
+        value: object = decoder.decode()
+    except cbor2.CBORDecodeError as error:
+        cause = f" ({error.__cause__})" if error.__cause__ else ""
+        raise InvalidCommandError(f"this CBOR cannot be read: {error}{cause}") from error
+    return value
+
+
+def _checked_fields(value: object) -> dict[str, object]:
+    if isinstance(value, dict) and all(isinstance(name, str) for name in value):
+        return value
+    raise InvalidCommandError("a command must be one CBOR map with text keys")

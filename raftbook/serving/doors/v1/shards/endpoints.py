@@ -1,0 +1,365 @@
+"""HTTP: the endpoints of a node, as far as they mean something across shards.
+
+Path, parameters, answers and problems of an endpoint are as the node declares them. The shard of a symbol answers what
+is about that symbol, and lists are put together from the answers of all shards. `Raftbook-Log-Index` counts in the log
+of the shard that `Raftbook-Shard` names; an answer of several shards has none, and `at_least` does not go with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, cast
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import (
+    InvalidCommandError,
+    NotEnabledError,
+    NotHeldError,
+    ProblemError,
+    RaftbookError,
+    WrongSymbolError,
+)
+from raftbook.formats.json import Json, fields_from_json, value_of_field
+from raftbook.serving.doors.v1.http.accounts import AccountHandlers
+from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
+from raftbook.serving.doors.v1.http.commands import COMMAND_ENDPOINTS
+from raftbook.serving.doors.v1.http.endpoint import (
+    MANY,
+    Answer,
+    Endpoint,
+    EndpointRoute,
+    Handler,
+    declarations_of,
+    routes_of,
+)
+from raftbook.serving.doors.v1.http.fix_sessions import FixSessionHandlers
+from raftbook.serving.doors.v1.http.history import CURSOR_HEADER, HEADERS, HistoryHandlers
+from raftbook.serving.doors.v1.http.market import MarketHandlers
+from raftbook.serving.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHandlers, is_about_ended
+from raftbook.serving.doors.v1.http.reports import answer_to_unaccepted
+from raftbook.serving.doors.v1.reading.body import read_array, read_fields
+from raftbook.serving.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
+from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
+from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.doors.v1.venue.pages import joined_pages
+from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
+from raftbook.serving.sharding.shard_map import NAMING_AN_ORDER, OF_EVERY_SHARD, OF_ONE_CLUSTER, OrderName, qualified
+from raftbook.serving.sharding.shards import Shards
+
+SHARD_HEADER: Final = "Raftbook-Shard"
+_SHARD: Final = Parameter("shard", {"type": "string"}, "The shard, if no symbol determines it.")
+_FROM_ORDER: Final = Parameter("from_order_id", {"type": "string"}, f"From the {NEXT_HEADER} of the last answer.")
+_TAG: Final = "Shards"
+_ORIGIN: Final = re.compile(r"([a-z0-9-]{1,24}):([A-Za-z0-9._:\-]{1,64})", re.ASCII)
+_CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
+_ADDED_UP: Final = ("submissions_executed", "orders_accepted", "trades_executed")
+
+
+class ForwardingHandlers:
+    """Passes commands on. A participant's instance does so too."""
+
+    def __init__(self, shards: Shards, limits: LimitsConfig) -> None:
+        self._shards = shards
+        self._map = shards.map
+        self._limits = limits
+
+    async def _command(self, op: str, request: Request, query: Query) -> Answer | Response:
+        wait_s = query.submission_wait_s()
+        fields = await read_fields(request, query, self._limits)
+        if value_of_field(fields.get("op", op)) != op:
+            malformed("op", f"must be {op} here; correct it or leave it out")
+        report = await self._shards.submit_one({**fields, "op": op}, wait_s)
+        if report["status"] == "rejected" and report["origin"] is None and "shards" not in report:
+            raise _refusal(report)
+        log_index = report["log_index"]
+        assert log_index is None or isinstance(log_index, int)
+        if report["status"] == "accepted":
+            return Answer(report, log_index)
+        return answer_to_unaccepted(report, log_index, wait_s)
+
+    async def _commands(self, request: Request, query: Query) -> Answer:
+        wait_s = query.submission_wait_s()
+        commands = await read_array(request, self._limits, lambda element: fields_from_json(bytes(element)))
+        return answer_with(await self._shards.submit(commands, wait_s), None)
+
+
+class ShardHandlers(ForwardingHandlers):
+    def routes(self) -> list[EndpointRoute]:
+        routes = []
+        query: tuple[Parameter, ...]
+        for declared in COMMAND_ENDPOINTS:
+            op = str(declared.command)
+            if op == MANY:
+                routes.append(as_on_nodes(declared, self._commands))
+            elif op not in OF_ONE_CLUSTER:
+                query = (_SHARD,) if op in (*NAMING_AN_ORDER, *OF_EVERY_SHARD) else ()
+                routes.append(as_on_nodes(declared, partial(self._command, op), *query))
+        market, history, orders = MarketHandlers, HistoryHandlers, OrderReadHandlers
+        reads: list[tuple[Handler, tuple[Parameter, ...], tuple[Callable[..., Any], ...]]] = [
+            (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
+            (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
+            (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
+            (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
+            (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
+            (self._list, (), (HoldingHandlers.money,)),
+            (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
+            (self._tickers, (), (market.tickers,)),
+            (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
+            (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
+            (self._submission, (), (orders.submission,)),
+            (self._alive, (), (ClusterHandlers.alive,)),
+            (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
+        ]
+        for handler, query, originals in reads:
+            for original in originals:
+                routes += [as_on_nodes(declared, handler, *query) for declared in declarations_of(original)]
+        return [*routes, *routes_of(self)]
+
+    # ---------------------------------------------------------------- reads of one shard
+
+    async def _of_symbol(self, request: Request, query: Query) -> Answer:
+        return await self._read(self._map.shard_of(query["symbol"]), request, query)
+
+    async def _of_shard(self, request: Request, query: Query) -> Answer:
+        """Each shard has a history of its own."""
+        shard = self._named_shard(query)
+        if shard is None:
+            choices = ", ".join(self._map.names) + (", or a symbol" if "symbol" in query.values else "")
+            malformed("shard", f"name one of {choices}: each shard has its own history")
+        return await self._read(shard, request, query)
+
+    async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> Answer:
+        """A node's answer to the same request, with `changes` in its query. None leaves a parameter out."""
+        # How long the node may wait for its own state, or for its history.
+        waits = any(name in query for name in ("at_least", "consistency", "cursor", "wait_s"))
+        wait_s = query["wait_s"] if waits else 0.0
+        asked = {**request.query_params, "shard": None, **changes}
+        parameters = {name: value for name, value in asked.items() if value is not None}
+        answer = await self._shards.upstreams[shard].read(request.scope["raw_path"].decode(), parameters, wait_s=wait_s)
+        headers = {SHARD_HEADER: shard}
+        if answer.stale_since is not None:
+            headers[STALE_HEADER] = str(answer.stale_since)
+        if (following := answer.headers.get(NEXT_HEADER)) is not None:
+            headers[NEXT_HEADER] = f"{shard}:{following}"
+        headers |= {name: answer.headers[name] for name in HEADERS if name in answer.headers}
+        return Answer(answer.document, answer.log_index or None, headers=headers)
+
+    async def _order(self, request: Request, query: Query) -> Answer:
+        shard = self._named_shard(query)
+        shard = shard or await self._shards.shard_with(OrderName(*query.named_order()))
+        answer = await self._read(shard, request, query, symbol=None)
+        order = cast("Json", answer.document)
+        if query["symbol"] not in (None, order["symbol"]):
+            detail = f"there is no such order in {query['symbol']}; the order with this id is in {order['symbol']}"
+            raise ProblemError(404, "unknown_order", detail, members={"near": []})
+        return answer._replace(document={**order, "shard": shard})
+
+    def _named_shard(self, query: Query) -> str | None:
+        """The shard that `symbol` or `shard` in the query names, or None."""
+        symbol, name = query.values.get("symbol"), query["shard"]
+        if symbol is not None and name is not None:
+            malformed("shard", "cannot be combined with symbol; leave one of them out")
+        if symbol is not None:
+            return self._map.shard_of(symbol)
+        return None if name is None else self._map.checked_name(name)
+
+    async def _submission(self, request: Request, query: Query) -> Answer:
+        match = _ORIGIN.fullmatch(query["origin"])
+        if match is None or match[1] not in self._shards.upstreams:
+            raise NotHeldError("the origin must begin with its shard (shard-1:n1.3); copy it from the report")
+        shard, origin = match.groups()
+        upstream = self._shards.upstreams[shard]
+        answer = await upstream.read(
+            f"/v1/submissions/{origin}/{query['sequence']}", request.query_params, wait_s=query["wait_s"]
+        )
+        found: list[Any] = answer.document if isinstance(answer.document, list) else [answer.document]
+        reports = [qualified(shard, report) for report in found]
+        for report in reports:
+            upstream.told(report)
+        told = answer_with(reports, answer.log_index or None)
+        return told if isinstance(answer.document, list) else told._replace(document=reports[0])
+
+    # ---------------------------------------------------------------- reads of all shards
+
+    async def _orders(self, request: Request, query: Query) -> Answer:
+        """Shard after shard, in each by rising order id; the cursor names the shard as well."""
+        if is_about_ended(query):
+            return await self._of_shard(request, query)
+        shard = self._named_shard(query)
+        first, order_id = _read_cursor(query["from_order_id"], shard)
+        if first is not None:
+            self._map.checked_name(first)
+        if shard is None:
+            _check_of_all(query)
+        left = query["limit"]
+        orders: list[Json] = []
+        answers: list[Answer] = []
+        headers: dict[str, str] = {}
+        remaining = [shard] if shard is not None else list(self._map.names)
+        if first is not None:
+            remaining = remaining[remaining.index(first) :]
+        for name in remaining:
+            if not left:
+                headers[NEXT_HEADER] = f"{name}:0"
+                break
+            start = order_id if name == first else "0"
+            answer = await self._read(name, request, query, limit=str(left), from_order_id=start)
+            answers.append(answer)
+            found = cast("list[Json]", answer.document)
+            orders += [{**order, "shard": name} for order in found]
+            left -= len(found)
+            if NEXT_HEADER in answer.headers:
+                headers[NEXT_HEADER] = answer.headers[NEXT_HEADER]
+                break
+        return Answer(orders, None, headers={**headers, **_staleness(answers)})
+
+    async def _list(self, request: Request, query: Query) -> Answer:
+        """A shard may not know the asset that is asked for, so each lists all."""
+        found, headers = await self._of_all(request, query, asset=None)
+        return Answer(self._own(found, query.values.get("asset")), None, headers=headers)
+
+    async def _page(self, request: Request, query: Query) -> Answer:
+        """A cursor is a name, so it means the same in every shard."""
+        if (shard := self._map.shard_of(query["symbol"]) if "symbol" in query else None) is not None:
+            answer = await self._read(shard, request, query)
+            return answer._replace(document=self._own({shard: cast("list[Json]", answer.document)}))
+        _check_of_all(query)
+        answers = await asyncio.gather(*(self._read(shard, request, query) for shard in self._map.names))
+        found = {name: cast("list[Json]", one.document) for name, one in zip(self._map.names, answers, strict=True)}
+        cursors = [answer.headers[CURSOR_HEADER] for answer in answers if CURSOR_HEADER in answer.headers]
+        rows, headers = joined_pages(self._own(found), cursors, query["limit"])
+        return Answer(rows, None, headers={**headers, **_staleness(answers)})
+
+    async def _tickers(self, request: Request, query: Query) -> Answer:
+        """The totals are sums; the time is the latest of the shards' log times."""
+        found, headers = await self._of_all(request, query)
+        document = {
+            "log_index": None,
+            "timestamp": max(tickers["timestamp"] for tickers in found.values()),
+            **{name: sum(tickers[name] for tickers in found.values()) for name in _ADDED_UP},
+            "log_indexes": {shard: tickers["log_index"] for shard, tickers in found.items()},
+            "tickers": self._own({shard: tickers["tickers"] for shard, tickers in found.items()}),
+        }
+        return Answer(document, None, headers=headers)
+
+    def _own(self, found: Mapping[str, list[Json]], asset: str | None = None) -> list[Json]:
+        """What each shard lists, of that asset if there is one, without symbols that the map gives to another shard."""
+        return [
+            {**listed, "shard": shard}
+            for shard, of_shard in found.items()
+            for listed in of_shard
+            if asset in (None, listed.get("asset"))
+            and ("symbol" not in listed or self._map.has_symbol(shard, str(listed["symbol"])))
+        ]
+
+    async def _of_all(
+        self, request: Request, query: Query, **changes: str | None
+    ) -> tuple[dict[str, Any], dict[str, str]]:
+        """The documents of all shards, and the headers of an answer that is made of them.
+
+        Raises a ProblemError if one does not answer, since a part would look complete.
+        """
+        _check_of_all(query)
+        answers = await asyncio.gather(*(self._read(shard, request, query, **changes) for shard in self._map.names))
+        found = {shard: answer.document for shard, answer in zip(self._map.names, answers, strict=True)}
+        return found, _staleness(answers)
+
+    # ---------------------------------------------------------------- the gateway itself
+
+    @Endpoint("GET", "/v1/cluster", (dict,), _TAG)
+    async def cluster(self, _: Request, __: Query) -> Answer:
+        """Every shard: its symbols, and its cluster as one of its nodes sees it, or why none answers.
+
+        `nodes` is empty, so that a client which looks for other nodes of the same cluster finds none: it stays here.
+        """
+        found = await self._told_by_all("/v1/cluster")
+        shards: list[dict[str, Any]] = []
+        for shard in self._map.shards:
+            told = found[shard.name]
+            problem = {"problem": str(told)} if isinstance(told, RaftbookError) else {}
+            cluster = None if isinstance(told, RaftbookError) else told
+            shards.append({"shard": shard.name, "symbols": shard.symbols, "cluster": cluster, **problem})
+        clusters = [one["cluster"] for one in shards]
+        quorum = all(cluster and cluster["quorum"] and cluster["leader"] for cluster in clusters)
+        document = {"name": self._map.name, "leader": None, "quorum": quorum, "nodes": [], "shards": shards}
+        return Answer(document, None)
+
+    async def _no_fix(self, _: Request, __: Query) -> Answer:
+        raise NotEnabledError("a gateway has no FIX sessions, since each shard has its own; ask a node of the shard")
+
+    async def _alive(self, _: Request, __: Query) -> Answer:
+        return Answer({"status": "alive"}, None)
+
+    @Endpoint("GET", "/readyz", (dict,), _TAG, problems=({503: ("shards_not_ready",)},), role=None)
+    async def ready(self, _: Request, __: Query) -> Answer:
+        """Every shard has a node that is ready. Where one has none, the others are served all the same."""
+        found = await self._told_by_all("/readyz")
+        missing = [shard for shard, told in found.items() if isinstance(told, RaftbookError)]
+        if missing:
+            detail = f"no node of {', '.join(missing)} is ready; GET /v1/cluster has the reason. The other shards work"
+            raise ProblemError(503, "shards_not_ready", detail, members={"shards": missing}, retry_after_s=1.0)
+        return Answer({"status": "ready", "shards": self._map.names}, None)
+
+    async def _told_by_all(self, path: str) -> dict[str, Any]:
+        """What a node of each shard answers, or the RaftbookError of a shard where none does."""
+
+        async def ask(shard: str) -> object:
+            try:
+                return (await self._shards.upstreams[shard].read(path)).document
+            except RaftbookError as error:
+                return error
+
+        return dict(zip(self._map.names, await asyncio.gather(*map(ask, self._map.names)), strict=True))
+
+
+def as_on_nodes(declared: Endpoint, handler: Handler, *query: Parameter) -> EndpointRoute:
+    """The route of a node's endpoint, for `handler`. `query` replaces parameters, or adds some."""
+    parameters = by_name(*declared.query, *query)
+    return EndpointRoute(replace(declared, query=tuple(parameters.values())), handler)
+
+
+def answer_with(reports: list[Json], log_index: int | None) -> Answer:
+    return Answer(reports, log_index, 202 if any(report["status"] == "pending" for report in reports) else 200)
+
+
+def _staleness(answers: Iterable[Answer]) -> dict[str, str]:
+    """The header that says since when a part of these answers may be out of date, if one is."""
+    since = [answer.headers[STALE_HEADER] for answer in answers if STALE_HEADER in answer.headers]
+    return {STALE_HEADER: min(since, key=int)} if since else {}
+
+
+def _check_of_all(query: Query) -> None:
+    if "at_least" in query:
+        malformed("at_least", "each shard counts its own log indexes; ask for one symbol, or leave this out")
+
+
+def _read_cursor(cursor: str | None, shard: str | None) -> tuple[str | None, str]:
+    """The shard and the order id in a cursor such as `shard-1:17`. With a `shard`, the id is enough."""
+    if cursor is None:
+        return None, "0"
+    if shard is not None and ":" not in cursor:
+        return shard, cursor  # The shard judges it.
+    match = _CURSOR.fullmatch(cursor)
+    if match is None or shard not in (None, match[1]):
+        malformed("from_order_id", f"copy it from the {NEXT_HEADER} header of the previous answer, such as shard-1:17")
+    return match[1], match[2]
+
+
+def _refusal(report: Json) -> RaftbookError:
+    """The error that a node gives for a single command that it did not take, from its report in an array."""
+    detail, field = str(report["detail"]), report.get("field")
+    if report["reason"] == InvalidCommandError.code:
+        return InvalidCommandError(detail, str(field) if field is not None else None)
+    if report["reason"] == WrongSymbolError.code:
+        return WrongSymbolError(detail, "symbol")
+    members = {"shard": report["shard"]} if "shard" in report else {}
+    return ProblemError(
+        409 if report["reason"] == NotEnabledError.code else 403, str(report["reason"]), detail, members=members
+    )

@@ -1,0 +1,92 @@
+"""How an endpoint answers with a signed note, and the list of voters."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.engine.nodes import keys_of_voters, voters_version
+from raftbook.errors import NotEnabledError, NotReadyError
+from raftbook.notary.notes import Verifier
+from raftbook.notary.voters import Voters
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.problem_codes import Codes, merged
+from raftbook.serving.doors.v1.reading.query import Query, settle_read
+from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
+from raftbook.vocabulary.types import SIGNING_LEVEL
+
+TEXT: Final = "text/plain"
+KEYS_WAIT_S: Final = 2.0
+"""How long the list waits for the key of a voter that is connected. A node enters its key soon after it is ready."""
+_LOOK_AGAIN_S: Final = 0.05
+
+
+def signed_endpoint(path: str, *, problems: Codes | None = None, **declared: Any) -> Endpoint:
+    """Declares a read whose answer is a signed note."""
+    problems = merged({409: (NotEnabledError.code,)}, problems or {})
+    return read_endpoint(path, str, problems=problems, tag="Signed notes", media_types=(TEXT,), **declared)
+
+
+class SigningHandlers(Handlers):
+    """The base of handlers that sign as this node. A handler has a `signed_endpoint`, and calls `settle` and `sign`."""
+
+    def __init__(self, desk: NodeDesk, service: Node) -> None:
+        super().__init__(desk)
+        self._service = service
+
+    async def settle(self, query: Query) -> Voters:
+        """Waits as `settle_read`, and returns the current voters. Raises NotEnabledError below SIGNING_LEVEL."""
+        await self._reads.wait_joined(timeout_s=query["wait_s"])  # Until then, the feature level may be an old one.
+        await settle_read(self._desk, query)
+        return self._voters()
+
+    def sign(self, text: str, log_index: int | None = None) -> Response:
+        """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
+        headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
+        return Response(self._service.signer.sign(text).format(), media_type=TEXT, headers=headers)
+
+    def _voters(self) -> Voters:
+        exchange, cluster_id = self._reads.state.exchange, self._service.cluster_id
+        if exchange.feature_level < SIGNING_LEVEL and exchange.watermarks and self._reads.stale_since is None:
+            raise NotEnabledError(
+                f"the cluster has feature level {exchange.feature_level}, but signatures need {SIGNING_LEVEL}; when "
+                "all nodes run this release, its operator raises the level with `raftbook cluster upgrade`"
+            )
+        keys = keys_of_voters(exchange.nodes.values())
+        if exchange.feature_level < SIGNING_LEVEL or cluster_id is None or not keys:
+            raise NotReadyError("this node does not know the voters of its cluster yet; try again, or use another node")
+        verifiers = tuple(Verifier.of_node(name, key) for name, key in keys.items() if key is not None)
+        keyless = tuple(name for name, key in keys.items() if key is None)
+        return Voters(cluster_id, voters_version(exchange.nodes.values()), verifiers, keyless)
+
+
+class VoterHandlers(SigningHandlers):
+    @signed_endpoint("/v1/voters")
+    async def voters(self, _: Request, query: Query) -> Response:
+        """The list of the voters and their public keys, signed by this node.
+
+        Receipts are checked against this list. `raftbook cluster voters` collects the signatures of a majority.
+        """
+        voters = await self.settle(query)
+        give_up_at = asyncio.get_running_loop().time() + min(KEYS_WAIT_S, query["wait_s"])
+        while self._expects_key(voters) and asyncio.get_running_loop().time() < give_up_at:
+            await asyncio.sleep(_LOOK_AGAIN_S)
+            voters = self._voters()
+        if len(voters.verifiers) < voters.majority:
+            raise NotReadyError(
+                f"the voters {', '.join(voters.keyless)} have not entered their signing keys, so no majority can sign; "
+                "start them, or remove them with `raftbook cluster remove-node`"
+            )
+        return self.sign(voters.format())
+
+    def _expects_key(self, voters: Voters) -> bool:
+        """Whether a connected voter has no key in the list, or this node has an old one."""
+        own = self._service.signer.verifier
+        if own.name in voters.names and own not in voters.verifiers:
+            return True
+        return any(name in self._service.status().connected_peers for name in voters.keyless)

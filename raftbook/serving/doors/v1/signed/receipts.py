@@ -1,0 +1,95 @@
+"""Receipts. Each voter writes the text from its own history, so a client that has equal texts has the same facts."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.errors import NotHeldError, NotReadyError, ProblemError
+from raftbook.formats.json.numbers import number_text
+from raftbook.notary.receipts import balance_text, fill_text
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.items import place_of, trade_id_of
+from raftbook.records.history.ledger import Holdings
+from raftbook.records.history.questions import Balances, Find, FindBalances, FindExtent, Page
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import problem_codes
+from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document
+from raftbook.serving.doors.v1.reading.query import Query, integer_parameter, time_parameter
+from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
+from raftbook.serving.server.formats.problems import malformed
+
+AHEAD_NS: Final = 1_000_000_000
+"""A time that is further ahead of log time is refused. A node waits for a nearer one."""
+_ATTEMPTS: Final = 5
+_PAUSE_S: Final = 0.05
+
+_TRADE_ID: Final = integer_parameter("trade_id", "The trade.", minimum=1)._replace(required=True)
+_BEFORE: Final = time_parameter("before", "Count what happened before this time. Default: now.", default=0)
+_LACKING: Final = "the history of this node lacks that part of the past; it signs only what it still has"
+
+
+def _account_of(request: Request, query: Query) -> str:
+    accounts = caller_of(request.scope).accounts_for(query["account"])
+    if accounts is None or len(accounts) != 1:
+        malformed("account", "missing; a receipt is that of one account, so name it")
+    return accounts[0]
+
+
+class ReceiptHandlers(SigningHandlers):
+    @signed_endpoint("/v1/receipts/fill", query=(OF_ACCOUNT, _TRADE_ID), problems=problem_codes.UNKNOWN_FILL)
+    async def fill_receipt(self, request: Request, query: Query) -> Response:
+        """The receipt of an account's fill, signed by this node. It counts with the signatures of a majority."""
+        account, trade_id, wait_s = _account_of(request, query), query["trade_id"], query["wait_s"]
+        voters = await self.settle(query)
+        if trade_id > self._reads.state.exchange.journal.last_trade_id:
+            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+        # Asked first: a gap that is filled between the two questions must still count.
+        extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        question = Find("fills", 2, accounts=(account,), from_trade_id=trade_id)
+        page = await self._reads.history.ask(question, Page, timeout_s=wait_s)
+        found = [one for one in page.answers if trade_id_of(one.item) == trade_id]
+        if found and extent.lacks(place_of(found[0].item).log_index):
+            raise NotHeldError(_LACKING)  # It may have the trade, but not what became of the order.
+        fills = [fill_document(one, self._reads) for one in found]
+        if not fills and page.complete_from and trade_id <= self._reads.state.exchange.journal.last_trade_id:
+            raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
+        if not fills:
+            raise ProblemError(404, "unknown_fill", f"{account} has no fill in trade {trade_id}; check its fills")
+        return self.sign(fill_text(voters.cluster_id, sorted(fills, key=lambda fill: str(fill["liquidity"]))))
+
+    @signed_endpoint("/v1/receipts/balance", query=(OF_ACCOUNT, _BEFORE), problems={404: (NotHeldError.code,)})
+    async def balance_receipt(self, request: Request, query: Query) -> Response:
+        """The receipt of what an account had before a time, signed by this node.
+
+        It counts with the signatures of a majority, so give all voters the same `before`.
+        A node signs only when log time has reached it.
+        """
+        account, wait_s = _account_of(request, query), query["wait_s"]
+        voters = await self.settle(query)
+        before = query["before"] if "before" in query else self._reads.log_time_now + 1
+        if before > self._reads.log_time_now + AHEAD_NS:
+            malformed("before", "is in the future; a voter signs only what has happened")
+        await self._wait_for_log_time(before, wait_s)
+        index, exchange = self._reads.state.index, self._reads.state.exchange
+        now = Holdings(index, exchange.balances(account), exchange.instruments, exchange.assets)
+        found = await self._reads.history.ask(FindBalances(account, before, now), Balances, timeout_s=wait_s)
+        if found.balances is None:
+            raise NotHeldError(_LACKING)
+        texts = {asset: number_text(amount) for asset, amount in found.balances.items()}
+        return self.sign(balance_text(voters.cluster_id, account, before, texts))
+
+    async def _wait_for_log_time(self, time: int, wait_s: float) -> None:
+        """Returns when no later entry can have an earlier time. On an idle venue, it puts an entry through the log."""
+        for _ in range(_ATTEMPTS):
+            if self._reads.state.exchange.time >= time:
+                return
+            await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
+            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+            if self._reads.state.exchange.time < time:
+                await asyncio.sleep(_PAUSE_S)  # The leader's clock is a little behind that of this node.
+        if self._reads.state.exchange.time < time:
+            raise NotReadyError("log time has not reached that time yet; try again in a moment")

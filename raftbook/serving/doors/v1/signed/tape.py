@@ -1,0 +1,111 @@
+"""Endpoints about the blocks of the tape: their hashes, and checkpoints."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterator
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
+from raftbook.notary.checkpoints import checkpoint_text, digest_text
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import answers
+from raftbook.serving.doors.v1.http.endpoint import Answer, read_endpoint
+from raftbook.serving.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
+from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
+from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
+from raftbook.tape.records import encode_books, size_of_books
+
+HASHES_PER_PAGE: Final = 4_096
+_HASHES_AN_ORDER: Final = 50
+"""The digest of 50 hashes counts as the work for one order, when large reads take turns."""
+
+_OF_CHECKPOINT: Final = (
+    integer_parameter("size", f"The number of blocks: one of the last {TREES_KEPT} sizes. Default: the newest."),
+    Parameter(
+        "nonce",
+        {"type": "string", "pattern": "^[0-9a-f]{1,64}$", "examples": ["5f0c9a"]},
+        "Random hex digits. The note repeats them, which proves that it is new. It also names the consistency.",
+    ),
+    integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
+    flag_parameter("books", "Also sign the log index, and the SHA-256 of the books there."),
+)
+_FROM: Final = integer_parameter("from", "The first block to return. Blocks count from 0.", default=0)
+
+
+def _hashes(blocks: Blocks, first: int, end: int) -> bytes:
+    if first < blocks.first_hash:
+        raise NotHeldError(f"this node has the hashes from block {blocks.first_hash} on; ask from there")
+    return blocks.hashes(first, max(first, end))
+
+
+class TapeHandlers(SigningHandlers):
+    @signed_endpoint("/v1/checkpoint", query=_OF_CHECKPOINT, problems={404: (NotHeldError.code,)})
+    async def checkpoint(self, request: Request, query: Query) -> Response:
+        """A checkpoint of the tape, signed by this node: the number of sealed blocks, and the root of their tree.
+
+        A linearizable read seals the open block, once its second has passed. `books` and `hashes_from` may wait for
+        other large reads.
+        """
+        voters, state = await self.settle(query), self._reads.state
+        work = 0
+        if query["hashes_from"] is not None:
+            work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
+        if query["books"] in TRUE:
+            work += size_of_books(state.exchange)
+        cluster_id, log_index = voters.cluster_id, 0
+
+        def begin() -> Iterator[bytes]:
+            nonlocal log_index
+            log_index = self._reads.state.index
+            return self._text(cluster_id, query)
+
+        text = b"".join(await self._desk.slices.pieces(caller_of(request.scope).name, work, begin)).decode()
+        return self.sign(text, log_index)
+
+    def _text(self, cluster_id: str, query: Query) -> Iterator[bytes]:
+        """Raises its problems at once, and makes the digests when the text is asked for."""
+        state, blocks = self._reads.state, self._reads.state.blocks
+        newest = blocks.tree.size
+        size = newest if query["size"] is None else query["size"]
+        tree = blocks.tree_at(size)
+        if tree is None and size > newest:
+            raise NotReadyError(f"this node has sealed {newest} blocks, not yet {size}; ask again later")
+        if tree is None:
+            raise NotHeldError(f"this node has sealed {newest} blocks, and signs only the last {TREES_KEPT} sizes")
+        extensions: dict[str, object] = {}
+        if "nonce" in query:
+            extensions |= {"nonce": query["nonce"], "read": "old" if "size" in query else query["consistency"]}
+        first = query["hashes_from"]
+        if first is not None:
+            _hashes(blocks, first, first)
+
+        def write() -> Iterator[bytes]:
+            if first is not None:
+                extensions.update(hashes_from=first, hashes=digest_text(_hashes(blocks, first, size)))
+            if query["books"] in TRUE:
+                extensions.update(log_index=state.index, books=digest_text(blocks.place + encode_books(state.exchange)))
+            yield checkpoint_text(cluster_id, size, tree.root, **extensions).encode()
+
+        return write()
+
+    @read_endpoint(
+        "/v1/tape/blocks",
+        answers.TapeBlocks,
+        query=(_FROM,),
+        problems={404: (NotHeldError.code,), 409: (NotEnabledError.code,)},
+        tag="Signed notes",
+    )
+    async def tape_blocks(self, _: Request, query: Query) -> Answer:
+        """The hashes of up to 4,096 sealed blocks, in base64. `size` is the number of all sealed blocks.
+
+        A node has the hashes of the last 262,144 blocks.
+        """
+        await self.settle(query)
+        state, first = self._reads.state, query["from"]
+        page = _hashes(state.blocks, first, first + HASHES_PER_PAGE)
+        hashes = [b64encode(one).decode() for one in split_hashes(page)]
+        return Answer({"first": first, "size": state.blocks.tree.size, "hashes": hashes}, state.index)

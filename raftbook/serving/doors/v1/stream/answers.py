@@ -1,0 +1,72 @@
+"""The answers to commands, as frames."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, final
+
+from librt.strings import BytesWriter
+from msgspec import Raw
+
+from raftbook.serving.desk.desk import Visit
+from raftbook.serving.desk.disclosure import ReportWriter
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.request import Request
+from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
+from raftbook.serving.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.execution import Report
+
+_CLOSING_BRACE: Final = 125
+
+
+@final
+class CborId:
+    """The label of a command that came in CBOR. That of a command in JSON is the text of its `request_id`."""
+
+    __slots__ = ("request_id",)
+
+    def __init__(self, request_id: object) -> None:
+        self.request_id = request_id
+
+
+def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> None:
+    """Writes them all at once. Only reports about lists get their warnings, so that other orders do not pay for it."""
+    of_lists = [request for request in requests if _is_about_list(request)]
+    warnings: Mapping[Request, str] = visit.warnings(of_lists) if of_lists else {}
+    out, writer = BytesWriter(), visit.writer()
+    for request in requests:
+        try:
+            outlet.queue(_frame(request, writer, out, warnings.get(request) if of_lists else None))
+        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+            outlet.queue(_frame_with(request.label, "error", problem_json(unexpected(error))))
+    outlet.flush()
+
+
+def _is_about_list(request: Request) -> bool:
+    report = request.report
+    return isinstance(report, Report) and report.execution is not None and report.execution.is_about_list
+
+
+def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
+    label, report = request.label, request.report
+    if report is None:
+        assert request.problem is not None, "an answer is a report or a problem"
+        return _frame_with(label, "error", problem_json(request.problem))
+    if warning is not None:
+        return _frame_with(label, "report", {**writer.json(report), "warning": warning})
+    if not isinstance(label, bytes):
+        return _frame_with(label, "report", writer.json(report))
+    begin_text_frame(out)
+    out.write(b'{"request_id":')
+    out.write(label)
+    out.write(b',"report":')
+    writer.write(out, report)
+    out.append(_CLOSING_BRACE)
+    return end_text_frame(out)
+
+
+def _frame_with(label: object, name: str, value: object) -> bytes:
+    if isinstance(label, bytes):
+        return Encoding.JSON.frame({"request_id": Raw(label), name: value})
+    assert isinstance(label, CborId)
+    return Encoding.CBOR.frame({"request_id": label.request_id, name: value})

@@ -1,0 +1,164 @@
+"""Binary order entry on one connection (raftbook/formats/binary). The label of its commands is their id, an integer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, final
+
+from raftbook.errors import InvalidCommandError, RaftbookError
+from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING
+from raftbook.formats.binary.answers import AnswerWriter
+from raftbook.formats.binary.orders import EncodedOrder, read_submission
+from raftbook.formats.binary.requests import read_requests
+from raftbook.formats.json import command_to_json
+from raftbook.formats.json.decimals import Decimals
+from raftbook.serving.desk.desk import Visit
+from raftbook.serving.desk.disclosure import ReportWriter
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.report_warnings import REASONS_WITH_WARNINGS
+from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request
+from raftbook.serving.server.formats.frames import binary_frame
+from raftbook.serving.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
+from raftbook.vocabulary.event_bytes import reason_at
+from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.fields import alternatives
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import Reason
+
+MAX_INVALID: Final = 16
+"""In one message. Each error is much longer than its command can be."""
+_OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
+_UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
+
+
+@final
+class BinaryEntry:
+    """It keeps no reference to the Visit, which refers to the door."""
+
+    def __init__(self, outlet: Outlet, decimals: Callable[[], Decimals]) -> None:
+        """`decimals` gives what the caller may know of the exchange."""
+        self._decimals = decimals
+        self._outlet = outlet
+        self._answers = AnswerWriter()
+        self._told_symbols: set[str] = set()
+
+    def take(self, message: bytes, visit: Visit) -> bool:
+        """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
+        try:
+            requests, invalid = _read(message, self._decimals)
+        except InvalidCommandError as error:
+            self._refuse(None, error)
+            self._flush()
+            return False
+        for request_id, fault in invalid:
+            self._refuse(request_id, fault)
+        if invalid:
+            self._flush()
+        visit.enter(requests)
+        return len(requests) > 0
+
+    def answer(self, requests: Sequence[Request], visit: Visit) -> list[Request]:
+        """Answers those that came in binary. Returns the others."""
+        own: list[Request] = []
+        others: list[Request] = []
+        doubtful: list[Request] = []
+        for request in requests:
+            if isinstance(request.label, int):
+                own.append(request)
+                report = request.report
+                execution = report.execution if isinstance(report, Report) else None
+                if execution is not None and _may_have_warning(execution):
+                    doubtful.append(request)
+            else:
+                others.append(request)
+        writer = visit.writer()
+        warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
+        for request in own:
+            try:
+                self._answer(request, writer, warnings.get(request) if warnings else None)
+            except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+                self._refuse(request.label, unexpected(error))
+        self._flush()
+        return others
+
+    def _answer(self, request: Request, writer: ReportWriter, warning: str | None) -> None:
+        request_id, report = request.label, request.report
+        assert isinstance(request_id, int)
+        if not isinstance(report, Report):
+            assert request.problem is not None, "an answer is a report or a problem"
+            self._refuse(request_id, request.problem)
+        elif report.execution is None:
+            self._answers.other(PENDING, request_id, report.origin, report.sequence)
+        else:
+            if len(writer.instruments) != len(self._told_symbols):
+                self._tell(writer.instruments)
+            self._answers.report(request_id, writer.shown(report.execution), warning)
+
+    def _tell(self, instruments: Mapping[str, Instrument]) -> None:
+        """Events have prices and quantities in the units of their instrument, from its floor. These never change."""
+        for symbol, one in instruments.items():
+            if symbol not in self._told_symbols:
+                self._told_symbols.add(symbol)
+                units = (one.price_decimals, one.quantity_decimals, one.tick_size, one.lot_size)
+                self._answers.other(INSTRUMENT, symbol, *units, *([one.floor] if one.is_contract else []))
+
+    def _refuse(self, request_id: object, error: RaftbookError) -> None:
+        self._answers.other(ERROR, request_id, problem_json(error))
+
+    def _flush(self) -> None:
+        for message in self._answers.take():
+            self._outlet.queue(binary_frame(message))
+        self._outlet.flush()
+
+
+def _may_have_warning(execution: Execution) -> bool:
+    """Decodes no refusal. Late cancels are common. They name a closed order, so their account is not mistyped."""
+    if execution.accepted:
+        return execution.is_about_list
+    result = execution.result
+    if result is None:
+        return True
+    reason = reason_at(result.events, execution.first)
+    return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
+
+
+def _read(message: bytes, decimals: Callable[[], Decimals]) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
+    """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
+    requests: list[Request] = []
+    invalid: list[tuple[object, RaftbookError]] = []
+    for raw in read_requests(message):
+        command: Any = read_submission(raw.command)
+        fault = None if isinstance(command, EncodedOrder) else _fault_of(command, decimals)
+        if fault is None:
+            wait_ms: int = raw.wait_ms
+            requests.append(Request(command, SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000, raw.request_id))
+        elif len(invalid) < MAX_INVALID:
+            invalid.append((raw.request_id, fault))
+        else:
+            raise InvalidCommandError(
+                f"no command of this binary message was taken, because more than {MAX_INVALID} are not valid; the "
+                f"first has the id {invalid[0][0]}: {invalid[0][1]}"
+            )
+    return requests, invalid
+
+
+def _fault_of(command: Command, decimals: Callable[[], Decimals]) -> InvalidCommandError | None:
+    if isinstance(command, Malformed):
+        return InvalidCommandError(f"the bytes are not a command ({command.detail}); correct them and send them again")
+    if not isinstance(command, OF_TRADERS):
+        return InvalidCommandError(
+            f"a binary command must be {_OPERATIONS}; send other commands as JSON in a text frame"
+        )
+    orders: Sequence[object] = command.orders if isinstance(command, NewList) else [command]
+    for order in orders:
+        for field in ("price", "stop_price"):
+            price = getattr(order, field, None)
+            if (
+                price is not None
+                and price.mantissa <= 0
+                and not decimals().may_be_for_contract(command_to_json(command))
+            ):
+                return InvalidCommandError(f"{field} must be above zero; only the prices of a contract can be lower")
+    return None

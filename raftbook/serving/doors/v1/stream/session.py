@@ -1,0 +1,210 @@
+"""The connections to /v1/stream, of a node or of a shard gateway."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from starlette.requests import Request as HttpRequest
+from starlette.responses import Response
+from starlette.routing import Route
+
+from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
+from raftbook.formats.binary import LEVEL_HEADER, SUBPROTOCOL
+from raftbook.formats.json import OPERATIONS, Json
+from raftbook.formats.json.decimals import Decimals
+from raftbook.serving.desk.caller import NO_KEY, Caller
+from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Desk, SubscriptionOptions
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.request import Request
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.session import Session
+from raftbook.serving.doors.v1.reading.proofs import key_in_fields, key_in_headers
+from raftbook.serving.doors.v1.stream.answers import write_answers
+from raftbook.serving.doors.v1.stream.binary import BinaryEntry
+from raftbook.serving.doors.v1.stream.requests import (
+    NO_REQUEST_ID,
+    Frame,
+    channel_in,
+    command_fields,
+    label_of,
+    read_fields,
+    read_frame,
+    read_plain_commands,
+    shown_request_id,
+)
+from raftbook.serving.server.conversation import Socket, Upgrade, is_handshake
+from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.server.formats.headers import list_header_of
+from raftbook.serving.server.formats.problems import problem_json, problem_of, problem_response, unexpected
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+PATH: Final = "/v1/stream"
+AUTHENTICATION_S: Final = 10.0
+"""How long a client may take to authenticate, if it did not do so in its handshake."""
+_SUBPROTOCOL_HEADER: Final = "Sec-WebSocket-Protocol"
+_BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
+
+
+class Stream:
+    def __init__(self, desk: Desk) -> None:
+        self.desk = desk
+        self.connections = 0
+        self.route = Route(PATH, self._shake_hands, methods=["GET"])
+
+    async def _shake_hands(self, request: HttpRequest) -> Response:
+        if not is_handshake(request.scope):
+            detail = "this endpoint is a WebSocket; connect to it with ws:// or wss://"
+            headers = {"Upgrade": "websocket", "Connection": "Upgrade"}
+            return problem_response(ProblemError(426, "upgrade_required", detail), headers)
+        caller, keys = caller_of(request.scope), self.desk.keys
+        if keys is not None and (record := await key_in_headers(keys, request, self.desk.limits.max_body_bytes)):
+            caller.sign_in_connection(record)
+        offered = list_header_of(request.scope, _SUBPROTOCOL_HEADER.lower().encode()).split(",")
+        is_binary = isinstance(self.desk, NodeDesk) and SUBPROTOCOL in map(str.strip, offered)
+        return Upgrade(partial(_Session, self, caller, is_binary=is_binary), _BINARY_HEADERS if is_binary else None)
+
+
+class _Session(Session):
+    """With `is_binary`, binary frames are binary order entry instead of CBOR."""
+
+    def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
+        super().__init__(stream.desk, socket)
+        self._binary = BinaryEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
+        self._stream = stream
+        self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
+        self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
+        stream.connections += 1
+
+    async def closed(self) -> None:
+        self._deadline.cancel()
+        try:
+            await super().closed()
+        finally:
+            self._stream.connections -= 1
+
+    def take(self, messages: Sequence[bytes], is_text: bool) -> int:
+        """Orders in a row go to the desk together."""
+        if self._binary is not None and not is_text:
+            return self._take_binary(self._binary, messages)
+        self._outlet.encoding = encoding = Encoding.JSON if is_text else Encoding.CBOR
+        may_be_plain = is_text and self._visit.TAKES_COMMANDS
+        taken = 0
+        while True:
+            if may_be_plain and (requests := read_plain_commands(messages, taken)):
+                self._malformed_in_a_row = 0
+                self._visit.enter(requests)
+                taken += len(requests)
+            else:
+                self._take(messages[taken], encoding)
+                taken += 1
+            if taken == len(messages) or not self._socket.is_listening:
+                return taken
+
+    def _take_binary(self, binary: BinaryEntry, messages: Sequence[bytes]) -> int:
+        for taken, message in enumerate(messages, 1):
+            if binary.take(message, self._visit):
+                self._malformed_in_a_row = 0
+            else:
+                self._count_malformed()
+            if not self._socket.is_listening:
+                return taken
+        return len(messages)
+
+    def _take(self, message: bytes, encoding: Encoding) -> None:
+        frame = Frame("", {}, NO_REQUEST_ID, encoding)
+        try:
+            frame = read_frame(message, encoding)
+            self._carry_out(frame)
+        except Exception as error:  # noqa: BLE001 (told by `_refuse`)
+            if self._refuse(frame, error).code == InvalidCommandError.code:
+                self._count_malformed()
+                return
+        self._malformed_in_a_row = 0
+
+    def _carry_out(self, frame: Frame) -> None:
+        visit = self._visit
+        if frame.op in OPERATIONS:
+            visit.caller.check_has_key()  # An error about a field can tell something about the state.
+            given, wait_s = command_fields(frame)
+            visit.enter([Request(visit.command_of(frame.op, given), wait_s, label_of(frame))])
+            return
+        fields = read_fields(frame)
+        if frame.op not in ("authenticate", "ping"):
+            visit.caller.check_has_key()
+        match frame.op:
+            case "authenticate":
+                self._answer(frame, {"type": "authenticated", **self._authenticate(fields)})
+            case "ping":
+                self._answer(frame, {"type": "pong"})
+            case "cancel_on_disconnect":
+                visit.cancel_on_close(fields["account"])
+                self._answer(frame, {"type": frame.op, "account": fields["account"]})
+            case "subscribe":
+
+                def fail(error: Exception) -> None:
+                    self._refuse(frame, error)
+
+                interval_s = (fields["interval_ms"] or 0) / 1000
+                visit.subscribe(
+                    channel_in(fields), SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail)
+                )
+            case "unsubscribe":
+                channel = channel_in(fields)
+                position = visit.unsubscribe(visit.place_of(channel))
+                if position is None:
+                    raise ProblemError(409, "not_subscribed", "this connection has no such subscription")
+                self._answer(frame, {**channel.names(), "type": "unsubscribed", "sequence": position})
+
+    def _authenticate(self, fields: Mapping[str, object]) -> Json:
+        caller, keys = self._visit.caller, self._stream.desk.keys
+        if keys is None:
+            raise ProblemError(400, "no_keys", "no keys are required here; continue without `authenticate`")
+        if caller.record is not None:
+            detail = "this connection already has a key; open another connection for another key"
+            raise ProblemError(409, "already_authenticated", detail)
+        record = key_in_fields(keys, fields)
+        caller.sign_in_connection(record)
+        return {"key_id": record.key_id, "role": record.role.label, "accounts": list(record.accounts)}
+
+    # What the client is told.
+
+    def _answer_commands(self, requests: Sequence[Request]) -> None:
+        if self._binary is not None:
+            requests = self._binary.answer(requests, self._visit)
+        if requests:
+            write_answers(requests, self._visit, self._outlet)
+
+    def _answer(self, frame: Frame, answer: Json) -> None:
+        if frame.request_id is not NO_REQUEST_ID:
+            answer = {**answer, "request_id": frame.request_id}
+        self._outlet.say(answer, frame.encoding)
+
+    def _refuse(self, frame: Frame, error: Exception) -> ProblemError:
+        """Sends the problem to the client, and returns it."""
+        problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
+        if frame.op in OPERATIONS:
+            answer = {"request_id": shown_request_id(frame.request_id), "error": problem_json(problem)}
+            self._outlet.say(answer, frame.encoding)
+        else:
+            self._answer(frame, {"type": "error", "code": problem.code, "detail": problem.detail, **problem.members})
+        return problem
+
+    def _tell_stale(self, since: int | None, symbol: str | None) -> None:
+        message: Json = {"type": "fresh"} if since is None else {"type": "stale", "since": since}
+        self._outlet.say(message if symbol is None else {**message, "symbol": symbol})
+
+    def _farewell(self) -> Json:
+        return {"type": "server_shutdown"}
+
+
+def _decimals(desk: Desk, caller: Caller) -> Decimals:
+    """An error about a price must tell nothing about the state to a caller without a key."""
+    return desk.decimals(caller) if isinstance(desk, NodeDesk) and not caller.lacks_key else Decimals()
+
+
+def _end_without_key(caller: Caller, socket: Socket) -> None:
+    if caller.lacks_key:
+        socket.end(NOT_AUTHENTICATED, NO_KEY)

@@ -1,0 +1,66 @@
+"""Pages of lists that are sorted by a name. The state keeps no such order, so each page looks at all names."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from itertools import islice
+from typing import Any, Final
+
+from raftbook.serving.doors.v1.http.history import CURSOR_HEADER
+from raftbook.serving.doors.v1.reading.query import Parameter
+from raftbook.vocabulary.fields import pattern_of
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, SYMBOL_PATTERN
+
+SLICE_NAMES: Final = 2_500
+"""How many names are looked at in one turn of the loop."""
+
+NEXT_PAGE: Final = {CURSOR_HEADER: "If there is more: the `cursor` of the next page. A page may be short all the same."}
+CURSOR: Final = Parameter(
+    "cursor",
+    {"type": "string", "pattern": pattern_of(f"{IDENTIFIER_PATTERN.pattern}(?:,{SYMBOL_PATTERN.pattern})?")},
+    f"The {CURSOR_HEADER} of the last answer.",
+)
+
+
+def name_of_position(account: str, symbol: str) -> str:
+    """A comma sorts before all characters of an account, so these names sort by account and symbol."""
+    return f"{account},{symbol}"
+
+
+async def first_names(
+    names: Iterable[str], cursor: str | None, count: int, turn: Callable[[], Awaitable[None]]
+) -> list[str]:
+    """The first `count` different names from `cursor` on. `names` must not change while this waits for `turn`."""
+    unread, start = iter(names), cursor or ""
+    first: list[str] = []
+    while True:
+        part = list(islice(unread, SLICE_NAMES))
+        if new := [name for name in part if name >= start and (len(first) < count or name < first[-1])]:
+            first = list(dict.fromkeys(sorted(first + new)))[:count]
+        if len(part) < SLICE_NAMES:
+            return first
+        await turn()
+
+
+def next_page(names: Sequence[str], limit: int) -> dict[str, str]:
+    """The headers of the page that has the first `limit` of these names."""
+    return {CURSOR_HEADER: names[limit]} if len(names) > limit else {}
+
+
+def joined_pages(
+    rows: Iterable[Mapping[str, Any]], cursors: Iterable[str], limit: int
+) -> tuple[list[Mapping[str, Any]], dict[str, str]]:
+    """One page and its headers, from the rows and the next cursors of several shards.
+
+    Several shards may know an account. Its rows stay on one page, even if that exceeds `limit`.
+    """
+
+    def name_of(row: Mapping[str, Any]) -> str:
+        return name_of_position(row["account"], row["symbol"]) if "symbol" in row else str(row["account"])
+
+    by_name = sorted(rows, key=name_of)
+    names = [name_of(row) for row in by_name]
+    end = min([*cursors, *(name for name in names[limit:] if name > names[limit - 1])], default=None)
+    if end is None:
+        return by_name, {}
+    return [row for row, name in zip(by_name, names, strict=True) if name < end], {CURSOR_HEADER: end}

@@ -1,0 +1,34 @@
+// The keys of a group. raftbook/serving/group/keys.py explains them, and makes the same ones.
+
+import { fromBase64Url, importSeed, toBase64Url, toHex } from "../connection/signing.js";
+
+const NAME_PREFIX = "roster:";
+
+/**
+ * A map with {state, keyId, text, command} for the account of each person. `admin` is the key in use, and `listed` are the keys of the exchange.
+ * `state` is `new`, `exists` or `foreign`. Only a new key has the `command` that creates it, and a foreign one has no `text`.
+ */
+export async function keysOf(people, admin, listed) {
+  const source = await crypto.subtle.importKey("raw", fromBase64Url(admin.secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  const found = new Map();
+  for (const { key_id: keyId, name, accounts: its, public_key: known, revoked_at: revokedAt = null } of listed) {
+    if (its.length !== 1 || name.split("@")[0] !== NAME_PREFIX + its[0] || revokedAt !== null) continue;
+    const { text, publicKey } = await derived(source, keyId);
+    if (publicKey === known) found.set(its[0], { state: "exists", keyId, text });
+    else if (!found.has(its[0])) found.set(its[0], { state: "foreign", keyId });
+  }
+  for (const { account, key_name: name } of people.filter((each) => !found.has(each.account))) {
+    const keyId = toHex(crypto.getRandomValues(new Uint8Array(8)));
+    const { text, publicKey } = await derived(source, keyId);
+    const command = { op: "create_key", key_id: keyId, name, role: "trade", accounts: [account], public_key: publicKey };
+    found.set(account, { state: "new", keyId, text, command });
+  }
+  return found;
+}
+
+async function derived(source, keyId) {
+  const seed = await crypto.subtle.sign("HMAC", source, new TextEncoder().encode(`raftbook-roster-v1\n${keyId}`));
+  const secret = toBase64Url(new Uint8Array(seed));
+  const { x: publicKey } = await crypto.subtle.exportKey("jwk", await importSeed(secret, { isExtractable: true }));
+  return { text: `rb_trade_${keyId}_${secret}`, publicKey };
+}

@@ -1,0 +1,62 @@
+"""The keys of a group. The page does the same in web/group/keys.js.
+
+The id of a key is random. Its secret is the HMAC of that id with the administrator's secret. So nothing needs to be
+stored: the same administrator gets the same secrets again, also after an import that was interrupted.
+"""
+
+from __future__ import annotations
+
+import hmac
+import secrets
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, Literal, NamedTuple
+
+from raftbook.security.signing import ApiKey, derive_public_key
+from raftbook.serving.group.owners import marks_in
+from raftbook.vocabulary.types import Role
+
+_KEY_ID_BYTES: Final = 8
+
+
+class PersonalKey(NamedTuple):
+    """`key` is None if another admin key has made it, since its secret is then unknown."""
+
+    state: Literal["new", "exists", "foreign"]
+    key_id: str
+    key: ApiKey | None
+
+
+def keys_of(accounts: Iterable[str], admin: ApiKey, listed: Iterable[Mapping[str, Any]]) -> dict[str, PersonalKey]:
+    """A key for each account. `listed` are the keys of the exchange. An account whose key is revoked gets a new one."""
+    found: dict[str, PersonalKey] = {}
+    for one in listed:
+        account = "".join(one["accounts"][:1])
+        is_of_roster = one["accounts"] == [account] and marks_in(one["name"], account) is not None
+        if is_of_roster and one.get("revoked_at") is None:
+            key = _derived(admin, one["key_id"])
+            if derive_public_key(key.secret) == one["public_key"]:
+                found[account] = PersonalKey("exists", key.key_id, key)
+            else:
+                found.setdefault(account, PersonalKey("foreign", key.key_id, None))
+    return {account: found.get(account) or _new(admin) for account in accounts}
+
+
+def creation_of(key: ApiKey, account: str, name: str) -> dict[str, object]:
+    """The command that creates the key. It has only the public half."""
+    return {
+        "op": "create_key",
+        "key_id": key.key_id,
+        "name": name,
+        "role": key.role.label,
+        "accounts": [account],
+        "public_key": derive_public_key(key.secret),
+    }
+
+
+def _new(admin: ApiKey) -> PersonalKey:
+    key = _derived(admin, secrets.token_hex(_KEY_ID_BYTES))
+    return PersonalKey("new", key.key_id, key)
+
+
+def _derived(admin: ApiKey, key_id: str) -> ApiKey:
+    return ApiKey(Role.TRADE, key_id, hmac.digest(admin.secret, f"raftbook-roster-v1\n{key_id}".encode(), "sha256"))

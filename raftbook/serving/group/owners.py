@@ -1,0 +1,118 @@
+"""Checks that the accounts of a roster are free, or belong to the same people already.
+
+The exchange stores no names. But the name of a roster's key ends with short hashes of the person's name, e-mail
+address and id. They tell the same person in a later roster from another one who asks for the same account.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+from anyascii import anyascii
+
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.vocabulary.types import DEFAULT_FEE_ACCOUNT
+
+_PREFIX: Final = "roster:"
+_MARK_DIGITS: Final = 6
+"""With these, the name of a key has at most its 64 characters."""
+
+
+class Marks(NamedTuple):
+    """The hashes of what a roster says about a person. Each is empty if the roster does not say it."""
+
+    name: str = ""
+    email: str = ""
+    id: str = ""
+
+    def contradict(self, other: Marks) -> bool:
+        """The e-mail address counts first, then the id, then the name. So a name can be corrected."""
+        name, email, own_id = (one == two if one and two else None for one, two in zip(self, other, strict=True))
+        if email or (own_id and (name or email is None)):
+            return False
+        return False in (name, email, own_id)
+
+    def confirm(self, other: Marks) -> bool:
+        """A name alone confirms nothing, since two people may have it."""
+        return any(one and one == two for one, two in zip(self[1:], other[1:], strict=True))
+
+
+class KnownKey(NamedTuple):
+    key_id: str
+    name: str
+    may_trade: bool
+    accounts: Collection[str]
+    is_revoked: bool
+
+
+def key_name(account: str, name: str, email: str, own_id: str) -> str:
+    """The name of a person's key. The order and the accents of their names do not count."""
+    words = " ".join(sorted(re.findall(r"\w+", anyascii(name).lower())))
+    # Programs that take an id for a number drop its leading zeros, or add decimals.
+    texts = (words, email.casefold(), own_id.casefold().lstrip("#0").removesuffix(".0"))
+    marks = (text and sha256(f"{account}\n{text}".encode()).hexdigest()[:_MARK_DIGITS] for text in texts)
+    return f"{_PREFIX}{account}@{'.'.join(marks)}"
+
+
+def marks_in(name: str, account: str) -> Marks | None:
+    """None unless this is the name of a roster's key for that account. The keys of release 0.3 have no marks."""
+    match = re.fullmatch(rf"{_PREFIX}{re.escape(account)}(?:@(\w*)\.(\w*)\.(\w*))?", name)
+    return None if match is None else Marks(*match.groups(""))
+
+
+class Owners:
+    """What an exchange knows about the owners of its accounts. `funded` are the accounts that have a balance."""
+
+    def __init__(self, fee_accounts: Iterable[str | None], keys: Iterable[KnownKey], funded: Iterable[str]) -> None:
+        self._fee_accounts = {DEFAULT_FEE_ACCOUNT, *fee_accounts}
+        self._funded = set(funded)
+        self._given: dict[str, list[tuple[KnownKey, Marks]]] = defaultdict(list)
+        """By account: the keys that rosters have made."""
+        self._others: dict[str, KnownKey] = {}
+        """By account: another valid key that trades for it."""
+        for key in keys:
+            for account in key.accounts:
+                if (marks := marks_in(key.name, account)) is not None:
+                    self._given[account].append((key, marks))
+                elif key.may_trade and not key.is_revoked:
+                    self._others[account] = key
+
+    def is_new(self, account: str) -> bool:
+        return not (self._given[account] or account in self._funded)
+
+    def fault(self, account: str, name_of_key: str) -> str:
+        """Why this person must not get the account, or nothing."""
+        another = "give this person another one in a column account"
+        if account in self._fee_accounts:
+            return f"the account {account} collects the fees of the exchange; {another}"
+        if account == DEFAULT_ACCOUNT:
+            return f"the account {account} gets all orders that name no account; {another}"
+        own = marks_in(name_of_key, account) or Marks()
+        for key, marks in self._given[account]:
+            if not key.is_revoked and marks.contradict(own):
+                return (
+                    f"an earlier roster gave the account {account} to somebody with another name, e-mail address or "
+                    f"id; {another}, or, if it is the same person, revoke the key {key.key_id} and import again"
+                )
+        if (other := self._others.get(account)) is not None and not self._given[account]:
+            return (
+                f"the account {account} belongs to the key {other.name!r}; {another}, or revoke the key "
+                f"{other.key_id} to hand the account over"
+            )
+        return ""
+
+    def doubt(self, account: str, name_of_key: str, *, has_newcomers: bool) -> str:
+        """Why the account may be somebody else's, or nothing. A roster without newcomers is usually a repeat."""
+        own = marks_in(name_of_key, account) or Marks()
+        known = [marks for _, marks in self._given[account] if any(marks)]
+        if self.is_new(account) or (known and known[-1].confirm(own) and not known[-1].contradict(own)):
+            return ""
+        if not known:
+            return "the account is in use already, and the exchange does not know by whom"
+        if known[-1].contradict(own):
+            return "the account was given to somebody with another name, e-mail address or id before"
+        return "an earlier roster has the account too, and no e-mail address or id shows whose it is" * has_newcomers

@@ -1,0 +1,494 @@
+"""Reads a roster: a table with a row for each person. Bytes in, values out.
+
+A person's account follows from their own row alone, so other rows can come and go. Each deposit has a fixed reference,
+so it counts once.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from hashlib import sha256
+from itertools import islice
+from typing import Final
+
+from anyascii import anyascii
+from msgspec import Struct
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.typed.typed_numbers import (
+    CURRENCY_SIGNS,
+    doubt_about,
+    is_number,
+    read_number,
+    shown_mark,
+    split_units,
+)
+from raftbook.formats.json.typed.units import Goods, check_money, fits, is_currency, split_name
+from raftbook.formats.order_files.rows import (
+    ERROR_TEXT,
+    MOST_ROWS_BEFORE_NAMES,
+    Row,
+    Sheet,
+    cell_name,
+    error_fault,
+    lines_named,
+    plain_name,
+    sheet_of_text,
+    skipped,
+)
+from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
+from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, why_no_person
+from raftbook.serving.group.owners import Owners, key_name
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
+
+REFERENCE_PREFIX: Final = "roster-"
+"""The reference of a deposit is this and its asset."""
+
+_SPELLINGS: Final = {
+    "name": "name names fullname displayname student students studentname participant participantname person player "
+    "member lastnamefirstname nom nombre nome naam teilnehmer xingming",
+    "first": "first firstname givenname forename vorname prenom voornaam",
+    "last": "last lastname surname familyname nachname familienname nomdefamille apellido apellidos cognome achternaam",
+    "email": "email mail emailaddress mailaddress emailadresse courriel correo",
+    "id": "id idnumber studentid studentnumber sisuserid matrikelnummer",
+    "account": "account accountname konto",
+}
+_FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
+_MONEY: Final = frozenset({"amount", "balance", "capital", "cash", "deposit", "funds", "money", "start", "starting"})
+"""Words that may stand beside an asset in the name of its column."""
+_ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
+"""Such an id may change when a row is inserted."""
+_TAG_DIGITS: Final = 4
+_STEM_CHARACTERS: Final = 31
+_NAME_CHARACTERS: Final = 200
+_MOST_FAULTS: Final = 20
+_NO_NAMES: Final = (
+    "there is no row with the column names; a roster begins with a line such as name,email or first name,last name"
+)
+
+
+class RosterDeposit(Struct, kw_only=True, forbid_unknown_fields=True):
+    """`is_done` says that the account has got it from an earlier import."""
+
+    asset: str
+    amount: str
+    reference: str
+    is_done: bool = False
+
+
+class Person(Struct, kw_only=True, forbid_unknown_fields=True):
+    """One row of a roster. `detail` is the e-mail address or the id, which tells people of one name apart.
+
+    `key_name` is the name of their key. By it, a later import knows whose account this is.
+    """
+
+    line: int
+    name: str
+    detail: str
+    account: str
+    deposits: list[RosterDeposit]
+    key_name: str = ""
+
+
+class Roster(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The people of a roster. `notes` say what was skipped, or is in doubt."""
+
+    people: list[Person]
+    notes: list[str]
+
+
+def read_roster(data: bytes, assets: Mapping[str, int], for_all: Sequence[str], sheet: str | None = None) -> Roster:
+    """`assets` has the decimals of each. `for_all` are amounts such as 1000USD, for rows without their own.
+
+    Raises InvalidCommandError with the faults of all rows.
+    """
+    notes: list[str] = []
+    data = Unpacker().feed(data, is_last=True)
+    if may_be_workbook(data):
+        from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
+
+        found = sheet_of_workbook(data, notes, sheet or _sheet_with_people)
+    elif sheet is not None:
+        raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out the name of the sheet")
+    else:
+        found = sheet_of_text(data, _known_names)
+    return Roster(people=_Table(found, assets, _amounts_for_all(for_all, assets), notes).people(), notes=notes)
+
+
+def check_owners(roster: Roster, owners: Owners) -> None:
+    """Raises InvalidCommandError if an account is somebody else's. Adds a note if it may be."""
+    faults = ((one.line, owners.fault(one.account, one.key_name)) for one in roster.people)
+    _refuse([f"line {line}: {fault}" for line, fault in faults if fault])
+    has_newcomers = any(owners.is_new(person.account) for person in roster.people)
+    doubts: dict[str, list[Person]] = defaultdict(list)
+    for person in roster.people:
+        # An account that was made from an e-mail address or an id shows its owner.
+        is_made = person.detail and person.account.endswith(f"-{_tag(person.detail)}")
+        if not is_made and (doubt := owners.doubt(person.account, person.key_name, has_newcomers=has_newcomers)):
+            doubts[doubt].append(person)
+    for doubt, people in doubts.items():
+        accounts = ", ".join(person.account for person in people[:_MOST_FAULTS]) + ", …" * (len(people) > _MOST_FAULTS)
+        roster.notes.append(
+            f"{lines_named([person.line for person in people])}: warning: {doubt} ({accounts}); its card can spend "
+            "its money, so if it is not this person's, give them another one in a column account, and import again"
+        )
+
+
+def mark_done(roster: Roster, earlier: Mapping[tuple[str, str], str], *, is_complete: bool) -> None:
+    """`earlier` has the amounts of the deposits in the history, by account and reference.
+
+    Raises InvalidCommandError if the roster has another amount for one of them, or if the history may lack one.
+    """
+    faults = []
+    for person in roster.people:
+        for deposit in person.deposits:
+            amount = earlier.get((person.account, deposit.reference))
+            deposit.is_done = amount is not None
+            if amount not in (None, deposit.amount):
+                faults.append(
+                    f"line {person.line}: {person.account} has got {amount} {deposit.asset} from a roster before, not "
+                    f"{deposit.amount}; keep that amount here, and deposit or withdraw the difference"
+                )
+    _refuse(faults)
+    if not is_complete and any(not deposit.is_done for person in roster.people for deposit in person.deposits):
+        raise InvalidCommandError(
+            "the history of this node is incomplete, so a deposit of an earlier import could be paid again; import at "
+            "a node that has the whole history, or import without amounts and use `raftbook deposit`"
+        )
+
+
+def _refuse(faults: list[str]) -> None:
+    if faults:
+        more = [f"and {len(faults) - _MOST_FAULTS:,} more"] if len(faults) > _MOST_FAULTS else []
+        raise InvalidCommandError("\n".join([*faults[:_MOST_FAULTS], *more]))
+
+
+def _field_named(name: str) -> str | None:
+    return _FIELDS.get(plain_name(anyascii(name)))
+
+
+def _known_names(cells: Iterable[str]) -> int:
+    return len({*map(_field_named, cells)} - {None})
+
+
+def _column_names(sheet: Sheet) -> Row | None:
+    best = max(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: _known_names(row.cells), default=None)
+    return best if best is not None and _known_names(best.cells) else None
+
+
+def _sheet_with_people(visible: Mapping[str, Sheet]) -> str:
+    names = [name for name, sheet in visible.items() if _column_names(sheet)]
+    if len(names) > 1:
+        raise InvalidCommandError(f"the sheets {', '.join(names)} all have people; choose one, or hide the others")
+    if not names:
+        raise InvalidCommandError(_NO_NAMES)
+    return names[0]
+
+
+def _asset_named(name: str, assets: Mapping[str, int]) -> str | None:
+    alike = [asset for asset in assets if asset.casefold() == name.casefold()]
+    return name if name in assets else alike[0] if len(alike) == 1 else None
+
+
+def _asset_in(unit: str, assets: Mapping[str, int]) -> str | None:
+    """The asset with this name, or the only one that fits this currency."""
+    fitting = [asset for asset in assets if is_currency(unit) and fits(unit, asset)]
+    return _asset_named(unit, assets) or (fitting[0] if len(fitting) == 1 else None)
+
+
+def _check_units(units: Iterable[str], asset: str) -> None:
+    check_money(asset, [unit for unit in units if not Goods(base_asset=asset).counts_in(unit)], asset)
+
+
+def _listed(assets: Mapping[str, int]) -> str:
+    return f"the assets are {', '.join(assets)}" if assets else "the exchange has no assets, so add one first"
+
+
+def _amounts_for_all(texts: Sequence[str], assets: Mapping[str, int]) -> dict[str, int]:
+    amounts: dict[str, int] = {}
+    for text in map(str.strip, texts):
+        # The name of an asset may begin with a digit, so the longest one counts.
+        splits = ((text[:end].strip(), _asset_named(text[end:], assets)) for end in range(1, min(len(text), 80)))
+        amount, asset = next((split for split in splits if split[1]), ("", None))
+        if asset is None and (units := split_units(text)[0]):
+            amount, asset = text, _asset_in(units[0], assets)
+        try:
+            if asset is None:
+                raise InvalidCommandError(f"expected an amount and its asset, such as 1000USD; {_listed(assets)}")  # noqa: TRY301
+            if asset in amounts:
+                raise InvalidCommandError(f"{asset} is named twice; give one amount for each asset")  # noqa: TRY301
+            amounts[asset] = _units(amount, asset, assets[asset], "", may_group=True)
+        except InvalidCommandError as error:
+            raise InvalidCommandError(f"the deposit {text[:40]!r}: {error}") from error
+    return amounts
+
+
+def _units(text: str, asset: str, decimals: int, mark: str, *, may_group: bool) -> int:
+    """`mark` is the decimal mark, if it is known. With `may_group`, few `decimals` make a comma mark thousands."""
+    _check_units(split_units(text)[0], asset)
+    plain = read_number(text, mark=mark, decimals=decimals if may_group else None)
+    if not mark and ("." in text or "," in plain) and (doubt := doubt_about(text)):
+        raise InvalidCommandError(doubt)
+    number = parse_number(plain.encode(), 0) if is_number(text) and len(plain) <= MAX_NUMBER_CHARACTERS else ""
+    if isinstance(number, str):
+        raise InvalidCommandError(f"{text[:40]!r} is not an amount of {asset}; expected a number such as 1000, or 0")
+    units = number.to_units(decimals)
+    if units is None:
+        raise InvalidCommandError(f"{text!r} is too precise; {asset} has {decimals} decimals")
+    if units > MAX_INTEGER:
+        raise InvalidCommandError(f"{text!r} is more {asset} than the exchange can hold")
+    return units
+
+
+def _full_name(name: str, first: str, last: str) -> str:
+    """Beside a first name, a column `name` may hold the last name or the whole name."""
+    words = set(name.replace(",", " ").split())
+    return " ".join(
+        part for place, part in enumerate((first, name, last)) if part and (place == 1 or not words >= {*part.split()})
+    )
+
+
+def _own_id(cells: Mapping[str, str]) -> str:
+    return "" if _ROW_NUMBER.fullmatch(cells["id"]) else cells["id"]
+
+
+def _detail(cells: Mapping[str, str]) -> str:
+    return cells["email"] or _own_id(cells)
+
+
+def _words(name: str) -> list[str]:
+    return re.findall(r"[\w.-]+", name.replace("_", " "))
+
+
+def _without_money(name: str) -> str:
+    """`USD` for `Starting cash (USD)`."""
+    return " ".join(word for word in _words(name) if word.casefold() not in _MONEY)
+
+
+def _ends_with_unit(text: str) -> bool:
+    return "," in text and not text[-1].isdecimal()
+
+
+def _account(name: str, identity: str) -> str:
+    """The tag keeps José and Jose apart, and keeps a new person out of an account such as `alice` or `fees`."""
+    stem = "-".join(re.findall("[a-z0-9]+", anyascii(name).lower().replace("'", "")))[:_STEM_CHARACTERS].rstrip("-")
+    return f"{stem or 'person'}-{_tag(identity)}"
+
+
+def _tag(identity: str) -> str:
+    return sha256(identity.casefold().encode()).hexdigest()[:_TAG_DIGITS]
+
+
+class _Table:
+    def __init__(self, sheet: Sheet, assets: Mapping[str, int], for_all: Mapping[str, int], notes: list[str]) -> None:
+        names = _column_names(sheet)
+        if names is None:
+            raise InvalidCommandError(_NO_NAMES)
+        self._assets, self._for_all, self._notes, self._names = assets, for_all, notes, names.cells
+        self._delimiter = sheet.delimiter
+        rows = list(sheet.rows())
+        notes += skipped([row.number for row in rows if row.number < names.number], "before the column names")
+        self._rows = [row for row in rows if row.number > names.number]
+        if len(self._rows) > MOST_KEYS:
+            raise InvalidCommandError(f"the roster has {len(self._rows):,} rows; an exchange has {MOST_KEYS:,} keys")
+        self._fields: dict[str, int] = {}
+        self._amounts: dict[str, int] = {}
+        """The places of the columns: by field, and by asset."""
+        for place, name in enumerate(self._names):
+            if field := _field_named(name):
+                self._add_field(place, field)
+        grades = self._skip_others()
+        for place, name in enumerate(self._names):
+            if _field_named(name) is None and place not in grades:
+                self._add_amounts(place, name)
+        self._marks = {asset: self._mark_of(place) for asset, place in self._amounts.items()}
+        self._namesakes: dict[str, list[Person]] = defaultdict(list)
+        """Those who have nothing but a name, by that name."""
+
+    def _add_field(self, place: int, field: str) -> None:
+        first = self._fields.get(field)
+        if field != "id" or first is None:
+            self._add(self._fields, field, place)
+            return
+        self._fields[field], other = sorted((first, place), key=self._rank_of_id)
+        self._notes.append(f"column {self._names[other]!r} skipped: one id is enough")
+
+    def _rank_of_id(self, place: int) -> tuple[bool, int]:
+        """Canvas has two ids. The order of the columns must not choose one, since accounts follow from it."""
+        only_numbers_rows = all(_ROW_NUMBER.fullmatch(row.cell(place) or "0") for row in self._rows)
+        return only_numbers_rows, list(_FIELDS).index(plain_name(anyascii(self._names[place])))
+
+    def _add(self, places: dict[str, int], meaning: str, place: int) -> None:
+        if places.setdefault(meaning, place) != place:
+            raise InvalidCommandError(
+                f"the columns {self._names[places[meaning]]!r} and {self._names[place]!r} mean the same; delete one of "
+                "them"
+            )
+
+    def _skip_others(self) -> set[int]:
+        """Leaves out the rows that are not people. Returns the places of the columns with grades."""
+        others = [place for place in range(len(self._names)) if place not in self._fields.values()]
+        grades = {place for place in others if ASSIGNMENT.fullmatch(self._names[place])}
+        left_out: dict[str, list[int]] = defaultdict(list)
+        people: list[Row] = []
+        for row in self._rows:
+            if why := self._why_skipped(row) or (POINTS if not people and self._has_points(row) else ""):
+                left_out[why].append(row.number)
+            else:
+                people.append(row)
+            if why == POINTS:
+                grades.update(place for place in others if row.cell(place) and not self._asset_of(self._names[place]))
+        self._rows = people
+        self._notes += [note for why, numbers in left_out.items() for note in skipped(numbers, why)]
+        if grades:
+            self._notes.append(f"columns with grades skipped: {', '.join(self._names[at] for at in sorted(grades))}")
+        return grades
+
+    def _has_points(self, row: Row) -> bool:
+        """Whether the row has a grade, but lacks the id that a platform gives to each student. This needs no label."""
+        is_known = any(row.cell(place) for field, place in self._fields.items() if field in ("id", "email", "account"))
+        grades = (cell for name, cell in zip(self._names, row.cells, strict=False) if ASSIGNMENT.fullmatch(name))
+        return "sisloginid" in map(plain_name, self._names) and "id" in self._fields and not is_known and any(grades)
+
+    def _why_skipped(self, row: Row) -> str:
+        """Empty for a person. Whoever has an account in the roster is one."""
+        if row.cells == self._names:
+            return "the column names again"
+        cells = defaultdict(str, {field: row.cell(place) for field, place in self._fields.items()})
+        name, detail = _full_name(cells["name"], cells["first"], cells["last"]), _detail(cells)
+        if cells["account"] or not row.faults.keys().isdisjoint(self._fields.values()):
+            return ""
+        if name or detail:
+            return why_no_person(name, detail)
+        # A row with money, or with cells beyond the columns, has rather lost its name.
+        is_lost = any(cell and self._asset_of(column) for column, cell in zip(self._names, row.cells, strict=False))
+        return "" if is_lost or any(row.cells[len(self._names) :]) else "no name, e-mail address or id"
+
+    def _asset_of(self, name: str) -> str | None:
+        """The asset in a name such as `USD`, `Cash (USD)`, `ACME (shares)` or `Deposit (€)`."""
+        bare, unit = split_name(name)
+        if "/" in unit and _without_money(unit) and not is_currency(unit.partition("/")[0]):
+            bare = name  # The brackets hold a remark, as in `USD (last year)`.
+        named = (_asset_in(text, self._assets) for text in (name, _without_money(name), _without_money(bare)))
+        return next(filter(None, named), None if _without_money(bare) else _asset_in(unit, self._assets))
+
+    def _add_amounts(self, place: int, name: str) -> None:
+        if (asset := self._asset_of(name)) is not None:
+            units = [unit for unit in [split_name(name)[1]] if _without_money(unit) or is_currency(unit)]
+            try:
+                _check_units(units, asset)
+            except InvalidCommandError as error:
+                raise InvalidCommandError(f"column {name!r}: {error}") from error
+            self._add(self._amounts, asset, place)
+        elif cells := [cell for row in self._rows if (cell := row.cell(place))]:
+            is_money = not _MONEY.isdisjoint(_words(name.casefold()))
+            if (is_money or re.fullmatch("[A-Z]{3,5}", name) or name in set(CURRENCY_SIGNS)) and any(
+                map(is_number, cells)
+            ):
+                raise InvalidCommandError(
+                    f"column {name!r} may hold amounts, but names no asset; give it the name of its asset, or delete "
+                    f"it; {_listed(self._assets)}"
+                )
+            self._notes.append(f"column {name or cell_name(place, 1)[:-1]!r} skipped: it is no name and no asset")
+
+    def _mark_of(self, place: int) -> str:
+        """The decimal mark of a column. Empty if it does not show one."""
+        marks = {shown_mark(row.cell(place)) for row in self._rows if place not in row.numbers} - {""}
+        cells = (row.cell(place) for row in self._rows)
+        is_plain = self._delimiter == "," and not any("." in cell or _ends_with_unit(cell) for cell in cells)
+        return marks.pop() if len(marks) == 1 else "." if is_plain and not marks else ""
+
+    def people(self) -> list[Person]:
+        people: dict[str, Person] = {}
+        lines: dict[str, int] = {}
+        faults = []
+        for row in self._rows:
+            try:
+                person = self._person(row)
+            except InvalidCommandError as error:
+                faults.append(f"line {row.number}: {error}")
+                continue
+            people[person.account] = person
+            for what in filter(None, (person.detail, f"the account {person.account}")):
+                if (first := lines.setdefault(what.casefold(), row.number)) != row.number:
+                    faults.append(f"line {row.number}: line {first} has {what} too; each person needs their own")
+                    break
+        for first_one, *others in self._namesakes.values():
+            named = f"{lines_named([first_one.line, *(one.line for one in others)])}: {first_one.name!r} is repeated"
+            if any(other.deposits != first_one.deposits for other in others):
+                faults.append(f"{named}, with other amounts; tell these people apart by a column email or account")
+            elif others:
+                self._notes.append(f"{named}; each row gets an account of its own")
+        if self._namesakes and (place := self._fields.get("id")) is not None:
+            by_name = {person.line for namesakes in self._namesakes.values() for person in namesakes}
+            if unused := [row.number for row in self._rows if row.number in by_name and row.cell(place)]:
+                self._notes.append(
+                    f"{lines_named(unused)}: an id of up to three digits counts as a row number, so a namesake in "
+                    "another roster would get the same account; add a column email to tell them apart"
+                )
+        _refuse(faults)
+        if not people:
+            raise InvalidCommandError("the roster has column names, but no people")
+        return list(people.values())
+
+    def _person(self, row: Row) -> Person:
+        if any(more := row.cells[len(self._names) :]):
+            if self._fields.keys() != {"name"} or len(self._names) > 1 or re.search("[0-9@]", "".join(more)):
+                raise InvalidCommandError(
+                    f"the row has more cells than the {len(self._names)} column names; name each column, and put a "
+                    f"value in quotes if it contains {self._delimiter!r}"
+                )
+            row = row._replace(cells=[", ".join(filter(None, row.cells))])  # Such as: Müller, Anna
+        cells = defaultdict(str, {field: self._cell(row, place) for field, place in self._fields.items()})
+        full_name = _full_name(cells["name"], cells["first"], cells["last"])
+        detail, account = _detail(cells), cells["account"]
+        name = full_name or detail or account
+        if re.search("[?\ufffd]", name):
+            raise InvalidCommandError(f"letters of {name!r} were lost; save the roster as CSV UTF-8 or as a workbook")
+        if not plain_name(name):
+            raise InvalidCommandError("the row has no name; add it, or delete the row")
+        if account and IDENTIFIER_PATTERN.fullmatch(account) is None:
+            raise InvalidCommandError(
+                f"{account!r} is not an account; use 1 to 36 of A-Z a-z 0-9 . _ : - or leave the cell empty"
+            )
+        person = Person(line=row.number, name=name, detail=detail, account=account, deposits=self._deposits(row))
+        if not account and detail:
+            person.account = _account(full_name or detail.partition("@")[0], detail)
+        elif not account:
+            namesakes = self._namesakes[name.casefold()]
+            namesakes.append(person)
+            person.account = _account(name, f"{name}\n{len(namesakes)}")
+        person.key_name = key_name(person.account, full_name, cells["email"], _own_id(cells))
+        return person
+
+    def _cell(self, row: Row, place: int) -> str:
+        text = row.cell(place)
+        if fault := error_fault(text) if ERROR_TEXT.fullmatch(text) else row.faults.get(place):
+            raise InvalidCommandError(f"cell {cell_name(place, row.number)} {fault}")
+        if place not in self._amounts.values():
+            text = row.shown.get(place, text)
+        text = " ".join(unicodedata.normalize("NFC", re.sub("[\u200b\ufeff]", "", text)).split())
+        if len(text) > _NAME_CHARACTERS or any(unicodedata.category(one) == "Cc" for one in text):
+            raise InvalidCommandError(f"cell {cell_name(place, row.number)} is too long, or is no text; correct it")
+        return text
+
+    def _deposits(self, row: Row) -> list[RosterDeposit]:
+        amounts = dict(self._for_all)
+        for asset, place in self._amounts.items():
+            if text := self._cell(row, place):
+                mark = "." if place in row.numbers else self._marks[asset]
+                # As in a table of orders, a comma usually comes before decimals in these two cases.
+                may_group = self._delimiter != ";" and not _ends_with_unit(text)
+                amounts[asset] = _units(text, asset, self._assets[asset], mark, may_group=may_group)
+        return [
+            RosterDeposit(
+                asset=asset, amount=decimal_text(units, self._assets[asset]), reference=REFERENCE_PREFIX + asset
+            )
+            for asset, units in amounts.items()
+            if units
+        ]

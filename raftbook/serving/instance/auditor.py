@@ -1,0 +1,397 @@
+"""Has the voters confirm the tape once a second, and stops the instance if a majority signs something false.
+
+What one node says never accuses the venue. It only makes the follower take new books from another node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from base64 import b64encode
+from collections import deque
+from contextlib import suppress
+from typing import Final, NoReturn
+
+import msgspec
+from structlog import get_logger
+
+from raftbook.client import RaftbookClient
+from raftbook.errors import (
+    NoQuorumError,
+    NotHeldError,
+    ProblemError,
+    RaftbookError,
+    StorageError,
+    TapeBreachError,
+    UnreadableTapeError,
+    VenueFaultError,
+    VotersChangedError,
+    WrongClusterError,
+)
+from raftbook.formats.json import Json, dumps
+from raftbook.notary.checkpoints import Checkpoint, digest_text
+from raftbook.notary.notes import Note, lines_by_name
+from raftbook.notary.voters import Voters
+from raftbook.serving.instance.books import Books, Breach
+from raftbook.serving.instance.folder import InstanceFolder, Record
+from raftbook.serving.instance.follower import Follower
+from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT, Blocks, Tree
+from raftbook.tape.records import encode_books
+from raftbook.vocabulary.types import SECOND_NS
+
+_log = get_logger()
+
+ROUND_S: Final = 1.0
+STALE_S: Final = 10.0
+"""Books are stale after this time without a confirmation."""
+UNLINKED_S: Final = 1.0
+"""They are stale after this time without a node. Moving to another node takes less."""
+BEHIND_S: Final = 3.0
+"""How long the node that sends the tape may lag behind the majority."""
+OPEN_BLOCK_S: Final = 10
+"""How far the second of the open block may be from the cluster's time, after a read that must have sealed it."""
+VOTERS_S: Final = 10.0
+"""How often the list of voters is read, and the voters prove that their checkpoints are new."""
+HASHES_S: Final = 20.0
+"""How long a node may take to send the hashes that the instance has missed."""
+_LINEARIZABLE: Final = "linearizable"
+
+
+class _Page(msgspec.Struct):
+    hashes: list[bytes]
+
+
+async def _hashes_of(node: RaftbookClient, first: int, end: int) -> bytes:
+    """Those that this node shows of the blocks from `first` to before `end`."""
+    hashes = b""
+    async with asyncio.timeout(HASHES_S):
+        while (block := first + len(hashes) // HASH_BYTES) < end:
+            page = await node.get("/v1/tape/blocks", {"from": str(block)})
+            more = b"".join(msgspec.convert(page.document, _Page).hashes)
+            if len(more) < HASH_BYTES:
+                break
+            hashes += more
+    return hashes[: (end - first) * HASH_BYTES]
+
+
+class Auditor:
+    """`voters` is the trusted list: the folder's, or that of the user if it is newer."""
+
+    def __init__(self, client: RaftbookClient, folder: InstanceFolder, given: Voters | None = None) -> None:
+        self.folder = folder
+        self.follower = Follower(client, lambda: self.voters)
+        self.problem: str | None = None
+        """Why the last round has confirmed nothing."""
+        self._client = client
+        self._given = given
+        self._confirmed: tuple[float, int] | None = None
+        """When the last round with a confirmation began, by the loop and by the wall clock."""
+        self._recorded_books: Books | None = None
+        """The books of the last line of the record. Other books begin with an unchecked period."""
+        self._last_size = -1
+        self._least_size = 0
+        """The size that the voters have last signed with a nonce. A smaller checkpoint is an old one."""
+        self._voters_read_at = float("-inf")
+        self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
+
+    @property
+    def voters(self) -> Voters:
+        trusted = self._trusted()
+        assert trusted is not None, "the list is read first"
+        return trusted
+
+    def _trusted(self) -> Voters | None:
+        lists = [one for one in (self._given, self.folder.voters) if one is not None]
+        return max(lists, key=lambda one: one.version, default=None)
+
+    @property
+    def has_confirmed(self) -> bool:
+        return self._confirmed is not None
+
+    @property
+    def stale_since(self) -> int | None:
+        """The time from which the books may be out of date or false; None while they are confirmed."""
+        follower, (confirmed_at, confirmed_time) = self.follower, self._confirmed or (float("-inf"), time.time_ns())
+        is_doubted = follower.is_refuted or follower.books is None or follower.books.breach is not None
+        if is_doubted or asyncio.get_running_loop().time() - confirmed_at > STALE_S:
+            return confirmed_time
+        lost = follower.lost
+        return lost[1] if lost is not None and asyncio.get_running_loop().time() - lost[0] > UNLINKED_S else None
+
+    async def run(self) -> NoReturn:
+        """Follows and checks the venue. Call `read_voters` first.
+
+        Raises:
+            VenueFaultError: the venue has signed something false, or is no longer the same.
+            RaftbookError: the folder cannot be written, the key is refused, or the tape is of a later release.
+        """
+        tasks = [asyncio.create_task(self.follower.run()), asyncio.create_task(self._run_rounds())]
+        try:
+            done, _ = await asyncio.wait([*tasks, self._fault], return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _run_rounds(self) -> NoReturn:
+        loop = asyncio.get_running_loop()
+        await self.follower.reach(lambda: self.follower.books is not None, BEHIND_S)
+        while True:
+            began = loop.time()
+            try:
+                if self.problem is not None or began - self._voters_read_at > VOTERS_S:
+                    await self.read_voters()
+                    self._least_size = (await self._proven_newest("local")).size
+                await self._check_suspect()
+                await self._confirm(insists=False)
+            except (VenueFaultError, StorageError, UnreadableTapeError):
+                raise
+            except RaftbookError as error:
+                if error.code in ("key_revoked", "unauthenticated"):  # A majority refuses the key.
+                    raise
+                self.problem = str(error)
+            await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
+
+    async def read_voters(self) -> None:
+        """Takes the venue's list of voters, if a majority of the trusted one has signed it."""
+        trusted = self._trusted()
+        try:
+            if self._given is not None and self.folder.voters is not None:
+                self._given.check_cluster(self.folder.voters.cluster_id, f"the folder {self.folder.path}")
+            signed = await self._client.voters(trusted)
+        except VotersChangedError as error:
+            raise VenueFaultError(error.code, f"{error}, and start with --voters FILE") from error
+        except (WrongClusterError, ProblemError) as error:
+            if error.code != WrongClusterError.code:
+                raise
+            advice = "if the venue was restored or recovered, get its new list of voters and use a new --data-dir"
+            raise VenueFaultError(error.code, f"{str(error).partition(';')[0]}; check --url; {advice}") from error
+        offered, stored = Voters.parse(signed), self.folder.voters
+        if stored is None or (offered != stored and offered.version >= stored.version):
+            await asyncio.to_thread(self.folder.trust, signed)
+            _log.info("voters trusted", version=offered.version, voters=list(offered.names))
+        self._voters_read_at = asyncio.get_running_loop().time()
+
+    # A round.
+
+    async def _newest(self, **parameters: str) -> Checkpoint:
+        """The checkpoint that a majority signs."""
+        checkpoint = Checkpoint.parse(await self._client.signed("/v1/checkpoint", parameters, self.voters))
+        self.voters.check_cluster(checkpoint.cluster_id, "the venue's checkpoint")
+        return checkpoint
+
+    async def _proven_newest(self, consistency: str = _LINEARIZABLE) -> Checkpoint:
+        """A checkpoint whose signatures prove that the voters had no more blocks when they were asked."""
+        checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=consistency)
+        if checkpoint.extensions.get("read") != consistency:
+            raise NoQuorumError("the voters got another request than the instance has sent")
+        return checkpoint
+
+    async def _checkpoint(self, known_size: int, *, insists: bool) -> Checkpoint:
+        """The newest checkpoint. It has fewer blocks than `known_size` only if the venue really has.
+
+        A linearizable read seals an open block, and lets voters that lag catch up. `insists` asks for one at once.
+        """
+        signed = None if insists else await self._newest()
+        if signed is None or signed.size < known_size:
+            signed = await self._newest(consistency=_LINEARIZABLE)
+        if signed.size < known_size and (proven := await self._proven_newest()).size < known_size:
+            return proven
+        if signed.size < max(known_size, self._least_size) or signed.extensions:
+            raise NoQuorumError("the nodes show an old checkpoint")
+        return signed
+
+    async def _confirm(self, *, insists: bool) -> None:
+        """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing."""
+        began = asyncio.get_running_loop().time(), time.time_ns()
+        follower, record = self.follower, self.folder.record
+        books = None if follower.is_refuted else follower.books
+        blocks = Blocks() if books is None else books.blocks
+        size, is_open, second = blocks.tree.size, bool(blocks.chain), blocks.second
+        insists, self._last_size = insists or (is_open and size == self._last_size), size
+        signed = await self._checkpoint(max(size, 0 if record is None else record.tree.size), insists=insists)
+        is_reached = books is not None and await follower.reach(lambda: blocks.tree.size >= signed.size, BEHIND_S)
+        own = blocks.tree_at(signed.size) if is_reached else None
+        hashes = None if record is None else await self._hashes_between(record, signed, blocks)
+        if books is None or follower.books is not books or follower.is_refuted:
+            raise NoQuorumError(follower.problem or "the instance takes new books")
+        stays_open = insists and is_open and signed.size == size
+        is_made_up = stays_open and abs(self._client.log_time_now // SECOND_NS - second) > OPEN_BLOCK_S
+        if own is None or own.root != signed.root or signed.size < size or is_made_up:
+            has_lied = own is not None or signed.size < size
+            problem = "its tape is not the one that the majority signs" if has_lied else "it lags behind the majority"
+            follower.leave(problem, has_lied=has_lied)
+            raise NoQuorumError(f"the instance has left the node that sent the tape: {problem}")
+        if books.breach is not None and books.breach.block < signed.size:
+            raise self._broken(books, books.breach, signed)
+        await self._record(books, signed, own, hashes)
+        self._confirmed, self.problem = began, None
+
+    async def _record(self, books: Books, signed: Checkpoint, tree: Tree, hashes: bytes | None) -> None:
+        """Extends the record by `hashes`. Without them, it begins a new one."""
+        record = self.folder.record
+        if record is None or hashes is None:
+            if record is not None:
+                _log.warning(
+                    "the venue no longer has the hashes that follow the record; beginning a new one",
+                    old_record=str(self.folder.path / "earlier" / str(record.tree.size)),
+                )
+            await asyncio.to_thread(self.folder.begin, signed, tree, books.time)
+            self._recorded_books = books
+        elif hashes:
+            has_missed = self._recorded_books is not books and books.first_checked_block > record.tree.size
+            checked_from = (books.first_checked_block, books.first_time) if has_missed else None
+            await asyncio.to_thread(self.folder.extend, signed, hashes, books.time, checked_from)
+            self._recorded_books = books
+
+    async def _hashes_between(self, record: Record, signed: Checkpoint, blocks: Blocks) -> bytes | None:
+        """The hashes that lead from the record to the checkpoint; None if the nodes no longer keep them.
+
+        They are the own ones, or else those of any node. If a majority signs hashes that do not fit, it is a fork.
+        """
+        first = record.tree.size
+        if signed.size <= first:
+            if (signed.size, signed.root) == (first, record.tree.root):
+                return b""
+            what = f"has only {signed.size}" if signed.size < first else "signs another root for them"
+            raise self._forked(signed, f"the voters had confirmed {first} blocks, and now a majority {what}")
+        own = blocks.hashes(first, signed.size) if blocks.first_hash <= first else b""
+        if record.tree.extended(own).root == signed.root:
+            return own
+        if signed.size - first > HASHES_KEPT:
+            return None
+        unfit: set[str] = set()
+        for url in self._client.urls:
+            with suppress(RaftbookError, TimeoutError, msgspec.ValidationError):
+                hashes = await _hashes_of(self._client.at(url), first, signed.size)
+                if record.tree.extended(hashes).root == signed.root:
+                    return hashes
+                unfit.add(digest_text(hashes))
+        proof = await self._newest(size=str(signed.size), hashes_from=str(first))
+        if proof.root != signed.root or proof.extensions.get("hashes") not in unfit:
+            raise NoQuorumError(f"no node has shown the hashes from block {first} on")
+        raise self._forked(
+            signed, f"the {signed.size} blocks that a majority signs do not continue the {first} that it had confirmed"
+        )
+
+    def _forked(self, other: Checkpoint, what: str) -> VenueFaultError:
+        assert self.folder.checkpoint is not None
+        notes = {"checkpoint": self.folder.checkpoint.note.format(), "other-checkpoint": other.note.format()}
+        return self.folder.accuse("history_forked", f"the venue has changed its public history: {what}", notes)
+
+    def _broken(self, books: Books, breach: Breach, signed: Checkpoint) -> RaftbookError:
+        if not isinstance(breach.error, TapeBreachError):
+            return UnreadableTapeError(f"{breach.error}; the voters have confirmed it, so install the venue's release")
+        before = books.blocks.tree_at(breach.block)
+        tape = {
+            "block": breach.block,
+            "edge": None if before is None else b"".join(before.edge),
+            "chain": breach.chain,
+            "entries": breach.entries,
+            "later_hashes": books.blocks.hashes(breach.block + 1, signed.size),
+        }
+        files: dict[str, str | bytes] = {
+            "books.json": dumps(msgspec.msgpack.decode(encode_books(books.mirror.exchange))),
+            "tape.json": dumps(tape),
+            "checkpoint": signed.note.format(),
+        }
+        return self.folder.accuse("priority_broken", f"the confirmed tape breaks the rules: {breach.error}", files)
+
+    async def _check_suspect(self) -> None:
+        """A fill that the tape lacks counts against the venue only with a receipt, and after its block is confirmed."""
+        follower, books = self.follower, self.follower.books
+        if not follower.suspects or books is None:
+            return
+        follower.suspects.rotate(-1)  # If this one stays undecided, the next round takes another.
+        suspect = follower.suspects[-1]
+        trade_id = str(suspect.told["trade_id"])[:20]
+        try:
+            names = {"account": suspect.account, "trade_id": trade_id}
+            receipt = await self._client.signed("/v1/receipts/fill", names, self.voters)
+        except NoQuorumError:
+            return
+        except ProblemError as refusal:
+            if refusal.code == NotHeldError.code:
+                _log.warning("a fill cannot be checked", trade_id=trade_id, why=str(refusal))
+                follower.suspects = deque(fill for fill in follower.suspects if fill is not suspect)
+                return
+        else:
+            await self._check_receipt(books, receipt)
+        follower.forget(suspect.url)
+        if follower.books is books and follower.url == suspect.url:
+            follower.leave(f"it reported a fill in trade {trade_id} that the voters do not sign", has_lied=True)
+
+    async def _check_receipt(self, books: Books, receipt: str) -> None:
+        """Raises VenueFaultError if the confirmed tape of these books lacks the fill."""
+        fill = lines_by_name(Note.parse(receipt).text)
+        self.voters.check_cluster(fill.get("cluster", ""), "the receipt")
+        await asyncio.sleep(2 * ROUND_S)
+        self._least_size = (await self._proven_newest()).size  # It seals the block of the fill.
+        await self._confirm(insists=False)
+        if self.follower.books is books and books.breach is None and books.lacks(fill):
+            assert self.folder.checkpoint is not None
+            what = f"the fill of {fill['account']} in trade {fill['trade_id']}"
+            files = {"receipt": receipt, "checkpoint": self.folder.checkpoint.note.format()}
+            raise self.folder.accuse("fill_not_public", f"a majority signs {what}, but the tape lacks it", files)
+
+    # What the owner asks.
+
+    async def compare(self, other: Checkpoint) -> None:
+        """Returns if another participant's checkpoint is part of the own history.
+
+        Raises:
+            InvalidNoteError: a majority of the voters has not signed it.
+            NotHeldError: it is outside the own record.
+            VenueFaultError: it belongs to another history. The instance stops.
+        """
+        self.voters.check_cluster(other.cluster_id, "the checkpoint")
+        self.voters.check(other.note)
+        for _ in range(30):
+            if self.folder.record is not None and self.folder.record.tree.size >= other.size:
+                break
+            await asyncio.sleep(BEHIND_S / 30)
+        record, own = self.folder.record, self.folder.checkpoint
+        if record is None or own is None or not record.first_block <= other.size <= own.size:
+            has = "none" if record is None else f"the sizes {record.first_block} to {record.tree.size}"
+            raise NotHeldError(
+                f"the checkpoint has the size {other.size}, and this instance has {has}; compare a newer checkpoint "
+                "later, or let the other participant compare yours"
+            )
+        if await asyncio.to_thread(self.folder.root_at, other.size, own) != other.root:
+            fault = self._forked(other, f"a majority has signed another root for {other.size} blocks to somebody else")
+            if not self._fault.done():
+                self._fault.set_exception(fault)
+            raise fault
+
+    def status(self) -> Json:
+        """The document of GET /v1/instance."""
+        record, checkpoint, follower = self.folder.record, self.folder.checkpoint, self.follower
+        confirmed = None
+        if record is not None and checkpoint is not None:
+            confirmed = {
+                "size": checkpoint.size,
+                "root": b64encode(checkpoint.root).decode(),
+                "signed_by": [signature.name for signature in checkpoint.note.signatures],
+                "time": None if self._confirmed is None else self._confirmed[1],
+            }
+        stale_since, books = self.stale_since, follower.books
+        return {
+            "status": "confirmed" if stale_since is None else "stale",
+            "stale_since": stale_since,
+            "problem": None if stale_since is None else follower.problem or self.problem,
+            "cluster_id": self.voters.cluster_id,
+            "voters": list(self.voters.names),
+            "voters_version": self.voters.version,
+            "node_url": follower.url,
+            "log_index": follower.feed.index,
+            "confirmed": confirmed,
+            "unconfirmed_blocks": 0
+            if books is None or record is None
+            else max(0, books.blocks.tree.size + bool(books.blocks.chain) - record.tree.size),
+            "first_block": None if record is None else record.first_block,
+            "unchecked": [] if record is None else [period._asdict() for period in record.unchecked],
+            "checked_accounts": follower.accounts,
+            "earlier_records": self.folder.earlier_records(),
+        }

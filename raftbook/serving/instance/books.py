@@ -1,0 +1,163 @@
+"""The mirror and the blocks of an instance, as the messages of the channel `tape` move them. Pure."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Mapping
+from typing import Annotated, Final, NamedTuple, TypeVar
+
+import msgspec
+from msgspec import Meta, Struct
+
+from raftbook.errors import TapeError, UnreadableTapeError
+from raftbook.formats.json.market import public_trade_to_json
+from raftbook.notary.checkpoints import digest_text
+from raftbook.records.history.items import trade_id_of
+from raftbook.tape.blocks import Blocks, tree_of
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import encode_books
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.snapshot_rows import Natural
+
+TRADES_KEPT: Final = 200_000
+"""How many of the latest trades are kept, to compare own fills with them."""
+
+_MessageT = TypeVar("_MessageT")
+
+
+class Snapshot(Struct, frozen=True):
+    """The first message of the channel."""
+
+    sequence: Natural
+    timestamp: Natural
+    size: Natural
+    edge: bytes
+    chain: bytes
+    second: Natural
+    books: bytes
+
+
+class Entry(Struct, frozen=True, gc=False):
+    log_index: Natural
+    timestamp: Natural
+    tape: Annotated[bytes, Meta(min_length=1)]
+
+
+class Update(Struct, frozen=True):
+    first_sequence: Natural
+    sequence: Natural
+    timestamp: Natural
+    entries: list[Entry]
+
+
+def read_message(message: Mapping[str, object], kind: type[_MessageT]) -> _MessageT:
+    """Raises UnreadableTapeError."""
+    try:
+        return msgspec.convert(message, kind)
+    except msgspec.ValidationError as error:
+        raise UnreadableTapeError(f"a message of the tape cannot be read: {error}") from error
+
+
+class Witness(NamedTuple):
+    """What a voter has signed: the digest of its books at a log index."""
+
+    log_index: int
+    digest: str
+
+
+class Breach(NamedTuple):
+    """Why the mirror has stopped, and the block in which it did. `entries` are those of the block, after `chain`."""
+
+    error: TapeError
+    block: int
+    chain: bytes
+    entries: list[Entry]
+
+
+class Books:
+    """`index` is the log index that they have reached. After a `breach`, only the blocks follow the tape.
+
+    `witnesses` are compared with the books when these reach their log index. Their voters then move to `agree` or to
+    `differ`. `agreed_index` is the log index at which the last of them was compared. Fills count only after it.
+    """
+
+    def __init__(self, first: Snapshot) -> None:
+        """Raises TapeError."""
+        try:
+            self.blocks = Blocks(tree_of(first.size, first.edge), first.chain, first.second)
+        except ValueError as error:
+            raise UnreadableTapeError(str(error)) from error
+        self.mirror = Mirror(first.books, first.sequence, first.timestamp)
+        self.index = self.agreed_index = first.sequence
+        self.time = self.first_time = first.timestamp
+        self.first_checked_block = first.size + bool(first.chain)
+        self.breach: Breach | None = None
+        self.witnesses: dict[str, Witness] = {}
+        self.agree: list[str] = []
+        self.differ: list[str] = []
+        self._trades: OrderedDict[int, tuple[bytes, Instrument]] = OrderedDict()
+        self._open_block: tuple[bytes, list[Entry]] = (first.chain, [])
+
+    def take(self, update: Update) -> list[EntryResult]:
+        """Follows the tape, and returns what it did to the mirror. Raises TapeError if it is not the next message."""
+        indexes = [self.index, *(entry.log_index for entry in update.entries), update.sequence + 1]
+        if update.first_sequence != self.index + 1 or indexes != sorted(set(indexes)):
+            raise UnreadableTapeError(f"a message of the tape does not continue after log index {self.index}")
+        results = []
+        for entry in update.entries:
+            self.hear_witnesses(entry.log_index - 1)
+            self._pass_time(entry.timestamp)
+            self.blocks.add(entry.log_index, entry.timestamp, entry.tape)
+            self._open_block[1].append(entry)
+            if self.breach is None and (result := self._mirrored(entry)) is not None:
+                results.append(result)
+        self._pass_time(update.timestamp)
+        self.index = update.sequence
+        self.hear_witnesses(self.index)
+        return results
+
+    def _pass_time(self, time: int) -> None:
+        self.time = time
+        if self.blocks.add(0, time, b""):
+            self._open_block = (b"", [])
+
+    def _mirrored(self, entry: Entry) -> EntryResult | None:
+        try:
+            result = self.mirror.apply(entry.log_index, entry.timestamp, entry.tape)
+        except TapeError as error:
+            self.breach = Breach(error, self.blocks.tree.size, *self._open_block)
+            return None
+        for touched in result.touched:
+            for trade in touched.trades:
+                self._trades.setdefault(trade_id_of(trade), (trade, touched.instrument))
+        while len(self._trades) > TRADES_KEPT:
+            self._trades.popitem(last=False)
+        return result
+
+    def hear_witnesses(self, up_to: int) -> None:
+        """Compares the books, which are those of this log index, with each witness up to it."""
+        due = [voter for voter, witness in self.witnesses.items() if witness.log_index <= up_to]
+        if due:
+            self.agreed_index = up_to
+            digest = digest_text(self.blocks.place + encode_books(self.mirror.exchange))
+            for voter in due:
+                (self.agree if self.witnesses.pop(voter).digest == digest else self.differ).append(voter)
+
+    def lacks(self, fill: Mapping[str, object]) -> bool:
+        """Whether a trade of the checked period is not on the tape as `fill` tells it. The books have its log index."""
+        trade_id, log_index = (str(fill.get(name)) for name in ("trade_id", "log_index"))
+        if not all(number.isdecimal() and len(number) < 20 for number in (trade_id, log_index)):
+            return True
+        is_forgotten = len(self._trades) == TRADES_KEPT and int(trade_id) < next(iter(self._trades))
+        if int(log_index) <= self.agreed_index or is_forgotten:
+            return False
+        if int(trade_id) not in self._trades:
+            return True
+        encoded, instrument = self._trades[int(trade_id)]
+        trade = decode_trade(encoded)
+        public = {"symbol": trade.symbol, **public_trade_to_json(trade, instrument)}
+        if "order_id" in fill and str(fill["order_id"]) not in (str(trade.maker_order_id), str(trade.taker_order_id)):
+            return True
+        return any(str(public[name]) != str(fill.get(name)) for name in ("symbol", "price", "quantity", "log_index"))

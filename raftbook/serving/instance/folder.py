@@ -1,0 +1,275 @@
+"""The folder of an instance. It has only what a majority of the voters has signed, and no secret.
+
+    voters       the trusted list, with its signatures
+    checkpoint   the newest confirmed checkpoint
+    blocks       the hashes up to that checkpoint
+    evidence/    why the instance has stopped; it does not start while this has files
+    earlier/N/   `blocks` and `checkpoint` of a record of N blocks that could not be continued
+
+Each line of `blocks` begins with the CRC-32 of its rest. Then comes that of the checkpoint that has confirmed it, and
+a log time. The first line goes on with the format, and the size and edge of the tree with which the record begins. Each
+later line has the next hashes. If the instance has not checked all of them, the line ends with the first checked block,
+and the log time from which on it has checked.
+
+Lines are synced before their checkpoint. So lines after the checkpoint are what a crash has left, and are dropped.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import zlib
+from base64 import b64decode, b64encode
+from collections import deque
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from itertools import chain
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
+from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
+from raftbook.notary.checkpoints import Checkpoint
+from raftbook.notary.notes import MOST_NOTE_BYTES, Note
+from raftbook.notary.voters import Voters
+from raftbook.tape.blocks import HASH_BYTES, Tree, tree_of
+
+_FORMAT: Final = "raftbook-blocks-v1"
+_FAULT: Final = "fault"
+"""The file of `evidence/` with the code and the message."""
+
+
+class Unchecked(NamedTuple):
+    """A period whose blocks are confirmed, but which the mirror has not seen. It ends before `to_block`."""
+
+    from_block: int
+    to_block: int
+    from_time: int
+    to_time: int
+
+
+class Record(NamedTuple):
+    """The confirmed blocks from `first_block` on. `time` is the log time at which the last one was confirmed."""
+
+    first_block: int
+    tree: Tree
+    time: int
+    unchecked: tuple[Unchecked, ...] = ()
+
+    def extended(self, time: int, hashes: bytes, checked_from: tuple[int, int] | None) -> Record:
+        """`checked_from` is the first block and the log time of new books."""
+        unchecked = self.unchecked
+        if checked_from is not None:
+            unchecked += (Unchecked(self.tree.size, checked_from[0], self.time, checked_from[1]),)
+        return Record(self.first_block, self.tree.extended(hashes), time, unchecked)
+
+
+def _checksum(checkpoint: Checkpoint) -> bytes:
+    return b"%08x" % zlib.crc32(checkpoint.note.format().encode())
+
+
+def _line(checkpoint: Checkpoint, *fields: object) -> bytes:
+    texts = [b64encode(one) if isinstance(one, bytes) else str(one).encode() for one in fields]
+    rest = b" ".join([_checksum(checkpoint), *texts])
+    return b"%08x %s\n" % (zlib.crc32(rest), rest)
+
+
+def _fields(line: bytes) -> list[bytes]:
+    """Raises ValueError if the line is damaged."""
+    rest = line[9:-1]
+    if line != b"%08x %s\n" % (zlib.crc32(rest), rest):
+        raise ValueError("a line does not have its checksum")
+    return rest.split(b" ")
+
+
+def _check_end(record: Record, checkpoint: Checkpoint) -> None:
+    if (record.tree.size, record.tree.root) != (checkpoint.size, checkpoint.root):
+        raise ValueError("its hashes do not lead to the root in the file `checkpoint`")
+
+
+class _Line(NamedTuple):
+    """A line of `blocks`: the record after it, its hashes, the checksum of its checkpoint, and where it ends."""
+
+    record: Record
+    hashes: bytes
+    checksum: bytes
+    end: int
+
+
+class InstanceFolder:
+    """Locks the folder until `close`. Its methods raise StorageError, which names the file.
+
+    `voters` is None in a new folder, and so are `record` and `checkpoint`.
+    """
+
+    def __init__(self, path: Path) -> None:
+        """Also raises VenueFaultError, if the folder has evidence."""
+        self.path = path
+        self.voters: Voters | None = None
+        self.record: Record | None = None
+        self.checkpoint: Checkpoint | None = None
+        with self._using(""):
+            path.mkdir(parents=True, exist_ok=True)
+            self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            self._lock()
+            self._refuse_with_evidence()
+            self._load()
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+    @contextmanager
+    def _using(self, name: str) -> Iterator[Path]:
+        path = self.path / name
+        advice = "restore it from a copy, or start with another --data-dir. This says nothing about the venue"
+        try:
+            yield path
+        except FileNotFoundError as error:
+            raise StorageError(f"{path} is missing; {advice}") from error
+        except OSError as error:
+            raise StorageError(f"cannot use {path}: {(error.strerror or str(error)).lower()}") from error
+        except (ValueError, InvalidNoteError) as error:
+            raise StorageError(f"{path} is damaged ({str(error).partition(';')[0]}); {advice}") from error
+
+    def _lock(self) -> None:
+        try:
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise DataFolderError(f"another instance uses {self.path}; give each one its own --data-dir") from None
+
+    def _refuse_with_evidence(self) -> None:
+        with self._using("evidence") as evidence:
+            if not evidence.is_dir() or not any(evidence.iterdir()):
+                return
+            fault = evidence / _FAULT
+            code, _, message = (fault.read_text(errors="replace") if fault.is_file() else "").partition("\n")
+        advice = f"The instance does not start while {evidence} has files. Keep them, and move the folder away to go on"
+        if code not in VenueFaultError.CODES:
+            raise DataFolderError(advice)
+        raise VenueFaultError(code, f"{message.strip()}. {advice}")
+
+    def _read_note(self, path: Path) -> bytes:
+        with path.open("rb") as file:
+            return file.read(MOST_NOTE_BYTES + 1)
+
+    def _load(self) -> None:
+        has_blocks, has_checkpoint = ((self.path / name).exists() for name in ("blocks", "checkpoint"))
+        if not (has_blocks or has_checkpoint or (self.path / "voters").exists()):
+            if (self.path / SIGNING_KEY_NAME).exists():
+                raise DataFolderError(f"{self.path} is the folder of a node; give the instance its own --data-dir")
+            return
+        with self._using("voters") as path:
+            note = Note.parse(self._read_note(path))
+            self.voters = Voters.of_text(note.text)
+            if len(self.voters.check(note)) != len(note.signatures):
+                raise ValueError("it has a signature of no voter")
+        checkpoint = None
+        if has_checkpoint:
+            with self._using("checkpoint") as path:
+                checkpoint = Checkpoint.parse(self._read_note(path))
+                self.voters.check_cluster(checkpoint.cluster_id, "it")
+                self.voters.verified(checkpoint.note)
+        if has_blocks or has_checkpoint:
+            self._load_record(checkpoint)
+
+    def _load_record(self, checkpoint: Checkpoint | None) -> None:
+        with self._using("blocks") as path:
+            lines = self._lines(0 if checkpoint is None else checkpoint.size)
+            last = next(lines)
+            if last.end == path.stat().st_size and (checkpoint is None or checkpoint.size < last.record.first_block):
+                return  # A crash came between the two files of a new record.
+        with self._using("checkpoint"):
+            if checkpoint is None:
+                raise FileNotFoundError
+        with self._using("blocks"):
+            last = deque(chain([last], lines), maxlen=1).pop()
+            _check_end(last.record, checkpoint)
+        with self._using("checkpoint"):
+            if last.checksum != _checksum(checkpoint):
+                raise ValueError("it does not have the checksum that `blocks` has of it")
+        with self._using("blocks") as path:
+            os.truncate(path, last.end)
+        self.record, self.checkpoint = last.record, checkpoint
+
+    def _lines(self, size: int) -> Iterator[_Line]:
+        """The lines of `blocks`, up to the one that reaches this size."""
+        with (self.path / "blocks").open("rb") as file:
+            checksum, time, name, first, edge = _fields(file.readline())
+            if name.decode() != _FORMAT:
+                raise ValueError("it has the format of another release")
+            record = Record(int(first), tree_of(int(first), b64decode(edge)), int(time))
+            yield _Line(record, b"", checksum, file.tell())
+            while record.tree.size < size and (line := file.readline()):
+                checksum, time, encoded, *checked = _fields(line)
+                hashes = b64decode(encoded)
+                record = record.extended(int(time), hashes, (int(checked[0]), int(checked[1])) if checked else None)
+                yield _Line(record, hashes, checksum, file.tell())
+
+    def root_at(self, size: int, checkpoint: Checkpoint) -> bytes:
+        """The root of `size` blocks of the record that leads to `checkpoint`. O(blocks); it may run in a thread."""
+        with self._using("blocks"):
+            tree = Tree()
+            for line in self._lines(checkpoint.size):
+                after = line.record.tree
+                tree = after if after.size <= size else tree.extended(line.hashes[: (size - tree.size) * HASH_BYTES])
+            _check_end(line.record, checkpoint)
+        return tree.root
+
+    # Writing.
+
+    def _replace(self, name: str, content: bytes) -> None:
+        with self._using(name) as path:
+            draft = path.with_name(f"{path.name}.new")
+            with draft.open("wb") as file:
+                file.write(content)
+                file.flush()
+                os.fsync(file.fileno())
+            draft.replace(path)
+            os.fsync(self._descriptor)
+
+    def trust(self, signed_list: str) -> None:
+        voters = Voters.parse(signed_list)
+        self._replace("voters", voters.verified(Note.parse(signed_list)).format().encode())
+        self.voters = voters
+
+    def begin(self, checkpoint: Checkpoint, tree: Tree, time: int) -> None:
+        """Begins a record with the tree of this checkpoint. A record that is there moves to `earlier/`."""
+        if self.record is not None:
+            with self._using(f"earlier/{self.record.tree.size}") as earlier:
+                earlier.mkdir(parents=True, exist_ok=True)
+                for name in ("blocks", "checkpoint"):
+                    shutil.copyfile(self.path / name, earlier / name)
+                os.sync()
+        self._replace("blocks", _line(checkpoint, time, _FORMAT, tree.size, b"".join(tree.edge)))
+        self._replace("checkpoint", checkpoint.note.format().encode())
+        self.record, self.checkpoint = Record(tree.size, tree, time), checkpoint
+
+    def extend(self, checkpoint: Checkpoint, hashes: bytes, time: int, checked_from: tuple[int, int] | None) -> None:
+        """Adds the hashes, at least one, that lead to this checkpoint. See `Record.extended`."""
+        assert self.record is not None
+        with self._using("blocks") as path, path.open("ab") as file:
+            file.write(_line(checkpoint, time, hashes, *checked_from or ()))
+            file.flush()
+            os.fsync(file.fileno())
+        self._replace("checkpoint", checkpoint.note.format().encode())
+        self.record, self.checkpoint = self.record.extended(time, hashes, checked_from), checkpoint
+
+    def earlier_records(self) -> list[str]:
+        return sorted(str(path) for path in (self.path / "earlier").glob("*"))
+
+    def accuse(self, code: str, message: str, files: Mapping[str, str | bytes]) -> VenueFaultError:
+        """Saves the evidence, with the trusted voters. Returns the error with which the instance stops."""
+        try:
+            with self._using("evidence") as evidence:
+                evidence.mkdir(exist_ok=True)
+                everything = {_FAULT: f"{code}\n{message}\n", "voters": (self.path / "voters").read_bytes(), **files}
+            for name, content in everything.items():
+                self._replace(f"evidence/{name}", content.encode() if isinstance(content, str) else content)
+        except StorageError as error:
+            return VenueFaultError(code, f"{message}. The evidence could not be saved: {error}")
+        return VenueFaultError(code, f"{message}. The evidence is in {evidence}")

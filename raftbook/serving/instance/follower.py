@@ -1,0 +1,279 @@
+"""Gets books that a majority of the voters has, and then the tape, from one node after the other.
+
+The first books come from one node. The voters sign a digest of theirs, and the instance uses the books only once a
+majority had the same. So whatever contradicts them later is a fault of the tape.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final, NamedTuple, NoReturn
+
+from structlog import get_logger
+
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import NoQuorumError, ProblemError, RaftbookError, TapeError, UnreadableTapeError
+from raftbook.formats.json.market import ORDERS, TAPE
+from raftbook.notary.checkpoints import Checkpoint
+from raftbook.notary.voters import Voters
+from raftbook.records.feed import Feed
+from raftbook.serving.desk.feeds.delivery import Delivery
+from raftbook.serving.instance.books import Books, Snapshot, Update, Witness, read_message
+from raftbook.serving.server.formats.slices import Slices
+
+_log = get_logger()
+
+EVENTS_KEPT: Final = 100_000
+"""How far back local subscribers can resume."""
+MOST_ACCOUNTS: Final = 50
+"""The most accounts whose fills are compared with the tape. Further accounts get a warning."""
+MOST_FILLS: Final = 100_000
+"""The most fills that may wait for the tape, or for the auditor. The follower leaves a node that sends more."""
+WITNESS_S: Final = 5.0
+"""How long a voter may take to sign its books."""
+BOOKS_S: Final = 30.0
+"""How long a node may take to send books that a majority has."""
+
+
+class Fill(NamedTuple):
+    """An own trade, as the node at `url` has `told` it on the channel `orders`."""
+
+    url: str
+    account: str
+    told: Mapping[str, Any]
+
+
+class Follower:
+    """`feed` and `delivery` serve the `books`, which are None until the first have a majority.
+
+    `url` is the node that sends the tape. Without one, `lost` is the time of the loss, by the loop and by the wall
+    clock, and `problem` says why. `suspects` are own fills that the books lack.
+    """
+
+    def __init__(self, client: RaftbookClient, voters: Callable[[], Voters]) -> None:
+        self.books: Books | None = None
+        self.feed = Feed(Exchange(), 0, events_kept=EVENTS_KEPT)
+        self.delivery = Delivery(lambda: self.feed, Slices())
+        self.url: str | None = None
+        self.lost: tuple[float, int] | None = None
+        self.problem: str | None = None
+        self.is_refuted = False
+        """Whether the books must be replaced."""
+        self.suspects: deque[Fill] = deque()
+        self._client = client
+        self._voters = voters
+        self._accounts: dict[str, None] = {}
+        self._unchecked_fills: deque[Fill] = deque()
+        self._following: asyncio.Task[None] | None = None
+        """The task that moves the `books`. It is None while new ones are taken."""
+        self._fills_after = 0
+        """Fills resume from before the last message of the tape, since they may arrive after it."""
+        self._moved = asyncio.Event()
+        self._has_new_account = asyncio.Event()
+
+    def watch(self, account: str) -> None:
+        """Compares the fills of this account with the tape from now on."""
+        if account not in self._accounts and len(self._accounts) <= MOST_ACCOUNTS:
+            self._accounts[account] = None
+            self._has_new_account.set()
+            if len(self._accounts) > MOST_ACCOUNTS:
+                _log.warning("the fills of further accounts are not checked", accounts=MOST_ACCOUNTS)
+
+    @property
+    def accounts(self) -> list[str]:
+        """Those whose fills are compared with the tape."""
+        return [*self._accounts][:MOST_ACCOUNTS]
+
+    async def reach(self, condition: Callable[[], bool], timeout_s: float) -> bool:
+        """Waits until the books meet the condition. Returns False if they do not in time."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while not condition():
+                    self._moved.clear()
+                    await self._moved.wait()
+        return condition()
+
+    def leave(self, problem: str, *, has_lied: bool = False) -> None:
+        """Continues at another node. After a lie, it takes new books there."""
+        if has_lied:
+            _log.warning("a node has sent something false; taking new books", url=self.url, problem=problem)
+            self.is_refuted = True
+        if self._following is not None:
+            self.problem = problem
+            self._following.cancel()
+
+    async def run(self) -> NoReturn:
+        failures, url = 0, None
+        while True:
+            urls = sorted(self._client.urls)
+            url = urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url
+            following = asyncio.create_task(self._follow(url), name="tape")
+            try:
+                await asyncio.wait([following])
+            finally:
+                following.cancel()
+                self._following = None
+            error = None if following.cancelled() else following.exception()
+            failures = failures + 1 if self.url is None else 0
+            self.url, self.lost = None, self.lost or (asyncio.get_running_loop().time(), time.time_ns())
+            if error is not None:
+                self._take_failure(url, error)
+            await pause(failures)
+
+    def _take_failure(self, url: str, error: BaseException) -> None:
+        if not isinstance(error, RaftbookError | TimeoutError):
+            raise error
+        self.problem = f"{url}: {str(error) or 'no answer in time'}"
+        code = getattr(error, "code", None)
+        if isinstance(error, TapeError) or code == "unexpected_answer":
+            _log.warning("a node has sent something false; taking new books", url=url, problem=str(error))
+            self.is_refuted = True
+        elif code == "sequence_ahead":
+            self.is_refuted = True  # Either that node is far behind, or the last one has made up its log index.
+
+    @asynccontextmanager
+    async def _subscribed(self, url: str, after: int | None) -> AsyncIterator[StreamConnection]:
+        connection = await self._client.at(url)._streams().open()  # noqa: SLF001 (a Feed would choose its own node)
+        try:
+            position = {} if after is None else {"from_sequence": after}
+            await connection.send({"op": "subscribe", "channel": TAPE, **position})
+            yield connection
+        finally:
+            connection.abort()
+            await connection.close()
+
+    async def _follow(self, url: str) -> None:
+        books = None if self.is_refuted else self.books
+        async with self._subscribed(url, None if books is None else books.index) as connection:
+            if books is None:
+                async with asyncio.timeout(BOOKS_S):
+                    books = await self._adopt(url, connection)
+            self._following = asyncio.current_task()
+            self._unchecked_fills.clear()  # This node tells them again.
+            await connection.send({"op": "ping"})  # A stale node says so before it answers.
+            subscribing = asyncio.create_task(self._subscribe_accounts(connection))
+            try:
+                while True:
+                    message = await _next(connection)
+                    if message.get("type") == "pong":
+                        self.url, self.lost, self.problem = url, None, None
+                    elif message.get("channel") == ORDERS:
+                        self._take_fills(url, message)
+                    elif message.get("type") == "snapshot":
+                        self.is_refuted = True
+                        raise NoQuorumError("the node no longer has the tape that comes next")
+                    elif message.get("channel") == TAPE:
+                        self._take_tape(books, read_message(message, Update))
+                    self._check_fills(books)
+                    await asyncio.sleep(0)  # Local clients get their turns while messages queue.
+            finally:
+                subscribing.cancel()
+
+    def _take_tape(self, books: Books, update: Update) -> None:
+        for result in books.take(update):
+            self.feed.apply(result)
+        self._fills_after = update.first_sequence - 1
+        if books.breach is None:
+            self.feed.advance(books.index)
+        self.delivery.changed()
+        self._moved.set()
+
+    # New books.
+
+    async def _adopt(self, url: str, connection: StreamConnection) -> Books:
+        """Follows the tape from these books until a majority of the voters has had the same. Then it serves them."""
+        first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
+        books = Books(first)
+        asking = (self._witness(other, books.index) for other in self._client.urls)
+        books.witnesses = {voter: witness for seen in await asyncio.gather(*asking) for voter, witness in seen.items()}
+        books.hear_witnesses(books.index)
+        while len(books.agree) < voters.majority:
+            if books.breach is not None:
+                raise books.breach.error
+            if len(books.agree) + len(books.witnesses) < voters.majority:
+                if books.differ:
+                    raise UnreadableTapeError(f"its books differ from those of {', '.join(books.differ)}")
+                raise NoQuorumError("no majority of the voters has signed its books")
+            books.take(read_message(await _next_of_tape(connection), Update))
+        if books.breach is not None:
+            raise books.breach.error
+        books.witnesses.clear()
+        self.books, self.is_refuted, self._fills_after = books, False, books.index
+        self.feed.restore(books.mirror.exchange, books.index)
+        self.delivery.start_again()
+        self._moved.set()
+        _log.info("books taken", url=url, log_index=books.index, same_at=sorted(books.agree))
+        return books
+
+    async def _witness(self, url: str, at_least: int) -> dict[str, Witness]:
+        """Maps each voter that has signed this node's answer to what it has signed. Empty without such an answer."""
+        with suppress(RaftbookError, TimeoutError, KeyError, ValueError):
+            async with asyncio.timeout(WITNESS_S):
+                answer = await self._client.at(url).get("/v1/checkpoint", {"books": "true", "at_least": str(at_least)})
+            signed, voters = Checkpoint.parse(str(answer.document)), self._voters()
+            witness = Witness(int(signed.extensions["log_index"]), signed.extensions["books"])
+            if signed.cluster_id == voters.cluster_id and witness.log_index >= at_least:
+                return dict.fromkeys(voters.signers(signed.note), witness)
+        return {}
+
+    # Own fills.
+
+    async def _subscribe_accounts(self, connection: StreamConnection) -> None:
+        subscribed = 0
+        with suppress(RaftbookError):  # The reader of the connection notices its end.
+            while True:
+                self._has_new_account.clear()
+                for account in self.accounts[subscribed:]:
+                    subscribed += 1
+                    names = {"channel": ORDERS, "account": account, "request_id": account}
+                    await connection.send({"op": "subscribe", **names, "from_sequence": self._fills_after})
+                await self._has_new_account.wait()
+
+    def _take_fills(self, url: str, message: Mapping[str, object]) -> None:
+        index, events = message.get("sequence"), message.get("events", [])
+        if type(index) is not int or not isinstance(events, list):
+            raise UnreadableTapeError("a message of the channel `orders` cannot be read")
+        for event in events:
+            if isinstance(event, dict) and "trade_id" in event:
+                self._unchecked_fills.append(Fill(url, str(message.get("account")), {**event, "log_index": index}))
+        if len(self._unchecked_fills) + len(self.suspects) > MOST_FILLS:
+            self.forget(url)
+            raise UnreadableTapeError("it sends fills, but not their tape")
+
+    def _check_fills(self, books: Books) -> None:
+        fills = self._unchecked_fills
+        while fills and fills[0].told["log_index"] <= books.index and books.breach is None:
+            fill = fills.popleft()
+            if books.lacks(fill.told):
+                self.suspects.append(fill)
+
+    def forget(self, url: str) -> None:
+        """Drops the fills that this node has told, since it lies."""
+        self.suspects = deque(fill for fill in self.suspects if fill.url != url)
+
+
+async def _next(connection: StreamConnection) -> Mapping[str, object]:
+    """The next message. Raises the errors of the tape's subscription, and those of a node that should be left."""
+    message = await connection.receive()
+    kind = message.get("type")
+    if kind == "error" and "request_id" in message:
+        _log.warning(
+            "the fills of an account are not checked", account=message["request_id"], why=message.get("detail")
+        )
+    elif kind == "error":
+        raise problem_of_message(message)
+    elif kind in ("stale", "server_shutdown"):
+        raise ProblemError(503, "no_quorum", "the node stops, or is cut off from the majority")
+    return message
+
+
+async def _next_of_tape(connection: StreamConnection) -> Mapping[str, object]:
+    while (message := await _next(connection)).get("channel") != TAPE:
+        pass
+    return message

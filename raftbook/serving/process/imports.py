@@ -1,0 +1,29 @@
+"""Shortens the imports at the start of a process."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Iterator
+from importlib import import_module
+
+from raftbook.cluster.node.garbage_collector import without_looks
+
+
+@contextlib.contextmanager
+def quick_imports() -> Iterator[None]:
+    """Import the modules of a node in this block. The garbage collector rests, since imports leave little garbage."""
+    with without_looks():
+        _import_structlog_without_rich()
+        yield
+
+
+def _import_structlog_without_rich() -> None:
+    """Structlog loads rich for coloured tracebacks, which our logs do not have. Later imports of rich still work."""
+    if "rich" in sys.modules:
+        return
+    sys.modules["rich"] = None  # type: ignore[assignment]  # None: there is no such module.
+    try:
+        import_module("structlog")
+    finally:
+        del sys.modules["rich"]

@@ -1,0 +1,234 @@
+"""One node as a process: opens its files, joins its peers, serves HTTP, and leaves in order on SIGTERM."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import random
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.basics.listening import ListenAddress
+from raftbook.cluster.config.checks import check_founding_admin, other_than_configured
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.shared_settings import shared_settings
+from raftbook.cluster.maintenance.joining import authority_of
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.event_log import log_assets
+from raftbook.cluster.node.garbage_collector import tune_garbage_collector, without_looks
+from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.offline.node_folder import refuse_backup
+from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
+from raftbook.errors import ConfigError, RaftbookError
+from raftbook.security.logs import configure_logs, traceback_of
+from raftbook.security.tls import NodeTls
+from raftbook.serving.process.node_app import open_fix_door, server_of
+from raftbook.serving.process.running import (
+    EXIT_DONE,
+    load_tls,
+    new_event_loop,
+    raise_descriptor_limit,
+    reload_tls,
+    stop_signal,
+)
+from raftbook.serving.server.server import DRAIN_S, LISTEN_BACKLOG
+
+_log = get_logger()
+
+EXIT_REFUSED: Final = 1
+EXIT_HALTED: Final = 70
+"""The node found itself unable to keep its promise, and stopped at once (EX_SOFTWARE of sysexits.h)."""
+
+HAND_OVER_S: Final = 2.0
+"""On the way out: for another leader, while clients are served as ever."""
+
+UNTIL_INTERVAL_S: Final = 0.05
+
+SWITCH_INTERVAL_S: Final = 0.0005
+"""The log writer's thread must get the interpreter back quickly when its sync is done."""
+
+
+def run(
+    config: Config,
+    node_id: str,
+    data_dir: Path | None,
+    *,
+    until: Callable[[NodeService], bool] | None = None,
+    stays: bool = False,
+) -> int:
+    """Run a node until it is told to stop, or `until` says that it may leave; returns the exit code of the process.
+
+    `until` is asked every so often, on the node's loop. With `stays`, the node then runs on, and `until` is not asked
+    any more. Raises a RaftbookError if the node cannot start.
+    """
+    require_assertions()
+    configure_logs(node_id, os.environ)
+    node = config.node(node_id)
+    refuse_backup(config.node_folder(node_id, data_dir))
+    check_founding_admin(config, node_id)
+    if config.security.has_tls and config.security.ca_key_file is not None:
+        authority_of(config.security)  # Its faults are told now, and not when a machine wants to join.
+    fix_address = config.fix_address(node_id)
+    tls = load_tls(config.security, node_id, [node.api.host] if fix_address is None else node.client_hosts)
+    raise_descriptor_limit()
+    with contextlib.ExitStack() as opened:
+        # Before the folder, which a node that cannot listen must leave as it is.
+        api_listener = opened.enter_context(ListenAddress.for_clients(node_id, node.api).bind())
+        peer_listener = opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
+        if fix_address is not None:
+            ListenAddress.for_fix(node_id, fix_address).bind().close()  # Its door listens only while the node is ready.
+        tune_garbage_collector()
+        with without_looks():
+            folder = StorageFolder.open(
+                config.node_folder(node_id, data_dir), config.cluster.name, node_id, config.cluster.durability.value
+            )
+        opened.callback(folder.close)
+        runner = opened.enter_context(asyncio.Runner(loop_factory=new_event_loop))
+        return runner.run(_serve(config, node_id, folder, tls, api_listener, peer_listener, until, stays=stays))
+
+
+def require_assertions() -> None:
+    """A node's assertions stop it before it puts a wrong entry into its log or its state."""
+    if not __debug__:
+        raise ConfigError(
+            "Python runs without assertions, which a node needs to protect its log; start it without -O and "
+            "with PYTHONOPTIMIZE unset"
+        )
+
+
+def halt(error: BaseException) -> None:
+    """End the process now: nothing that it would still say could be trusted. What was promised is on disk."""
+    code = error.code if isinstance(error, RaftbookError) else "bug"
+    _log.critical("node halts", code=code, error=f"{type(error).__name__}: {error}")
+    if not isinstance(error, RaftbookError):
+        sys.stderr.write(traceback_of(error))
+    sys.stderr.flush()
+    os._exit(EXIT_HALTED)
+
+
+def halt_on_unhandled(_loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+    error = context.get("exception")
+    # A listener that could not accept (out of descriptors) goes on later; everything else is a bug of the node.
+    is_of_socket = isinstance(error, OSError) and "socket" in context
+    if isinstance(error, Exception) and not is_of_socket:
+        halt(error)
+    _log.error("event loop", **{key: str(value) for key, value in context.items()})
+
+
+def transport_of(
+    service: NodeService, folder: StorageFolder, listener: socket.socket, tls: NodeTls | None = None
+) -> TcpPeerTransport:
+    """The connections of this node to its peers."""
+    config, node_id = service.config, service.node_id
+    return TcpPeerTransport(
+        node_id=node_id,
+        cluster=config.cluster.name,
+        start=folder.start,
+        listen_address=config.node(node_id).peer,
+        peers={other.id: other.peer for other in config.founders if other.id != node_id},
+        fresh=service.is_fresh,
+        notice=service.notice,
+        on_connected=service.on_connected,
+        on_disconnected=service.on_disconnected,
+        on_message=service.on_message,
+        tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
+        listener=listener,
+        feature_level=lambda: service.feature_level,
+        settings=shared_settings(config),
+    )
+
+
+async def _serve(
+    config: Config,
+    node_id: str,
+    folder: StorageFolder,
+    tls: NodeTls | None,
+    api_listener: socket.socket,
+    peer_listener: socket.socket,
+    until: Callable[[NodeService], bool] | None,
+    *,
+    stays: bool,
+) -> int:
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(halt_on_unhandled)
+    node = config.node(node_id)
+    try:
+        api_listener.listen(LISTEN_BACKLOG)
+    except OSError as error:
+        raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
+    random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
+    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
+    transport = transport_of(service, folder, peer_listener, tls)
+    with without_looks():
+        # It builds the feed of every order that rests.
+        service.attach(transport)
+    # Before the node joins its peers, whom it would keep waiting.
+    server = server_of(service, tls.for_clients if tls is not None else None)
+    await transport.start()
+    service.start()
+    stop = stop_signal()
+    if tls is not None:
+        loop.add_signal_handler(signal.SIGHUP, reload_tls, tls)
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
+    fix_door = open_fix_door(server.server_state.app, server, node_id)
+    _log.info(
+        "node started",
+        cluster=config.cluster.name,
+        cluster_id=service.cluster_id,
+        peer_address=node.peer_address,
+        api_address=node.api_address,
+        **({} if fix_door is None else {"fix_address": node.fix_address}),
+        page=f"{config.url(node_id)}/",
+        tls=tls is not None,
+        applied_index=service.state.index,
+        origin=folder.origin,
+    )
+    log_assets(config.assets)
+    comparing = asyncio.create_task(_log_differences(service), name="configuration")
+    stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
+    await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
+    comparing.cancel()
+    _log.info("node drains")
+    if fix_door is not None:
+        fix_door.stop()
+    await service.hand_over(timeout_s=HAND_OVER_S)
+    server.should_exit = True
+    await serving
+    await service.settle(timeout_s=DRAIN_S)
+    await service.stop()
+    await transport.stop()
+    if not stopping.cancel():
+        stopping.result()  # Raises what `until` raised, if it did.
+    _log.info("node stopped", applied_index=service.state.index)
+    return EXIT_DONE
+
+
+async def _log_differences(service: NodeService) -> None:
+    """A difference is no fault, since commands change the cluster and not the file."""
+    while not (service.ready and service.state.exchange.watermarks):  # noqa: ASYNC110 (no event says so)
+        await asyncio.sleep(UNTIL_INTERVAL_S)
+    if symbols := other_than_configured(service.config, service.state.exchange):
+        _log.info(
+            "the cluster keeps its instruments and schedules, which differ from the configuration",
+            **symbols,
+            fix="only a new cluster takes them from the file; to change them, use `raftbook instrument`",
+        )
+
+
+async def _wait_for_end(
+    stop: asyncio.Event, service: NodeService, until: Callable[[NodeService], bool] | None, *, stays: bool
+) -> None:
+    """Returns when a signal has set `stop` or, unless it `stays`, when `until` is met."""
+    while not stop.is_set() and (until is None or not until(service)):
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(stop.wait(), None if until is None else UNTIL_INTERVAL_S)
+    if stays:
+        await stop.wait()

@@ -1,0 +1,69 @@
+"""The doors of a node, at its desk."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from starlette.types import ASGIApp
+
+from raftbook.basics.listening import ListenAddress
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.callers import admit
+from raftbook.serving.doors.fix.metrics import FixFigures, fix_metrics
+from raftbook.serving.doors.v1.door import door_of_node
+from raftbook.serving.server.entrance import Door, Entrance
+from raftbook.serving.server.figures import RequestCounts, ServerFigures
+from raftbook.serving.server.origins import AllowedOrigins
+from raftbook.serving.server.server import BoundedServer
+
+if TYPE_CHECKING:
+    from raftbook.serving.doors.fix.door import FixDoor
+
+
+class NodeApp(Entrance):
+    """It runs in the loop of `service`. `server` returns the figures of the server that runs it."""
+
+    def __init__(
+        self, service: Node, server: Callable[[], ServerFigures] = ServerFigures, more_doors: Iterable[Door] = ()
+    ) -> None:
+        config, counts = service.config, RequestCounts()
+        self.desk = desk = NodeDesk(service)
+        doors = [*more_doors]
+        if config.binance.enabled:
+            from raftbook.serving.doors.binance.door import binance_door  # noqa: PLC0415 (a node without it starts sooner)
+
+            doors.append(binance_door(desk))
+        self.fix_figures = FixFigures()
+        doors.append(
+            door_of_node(
+                desk,
+                service,
+                partial(fix_metrics, self.fix_figures, service),
+                counts.collect,
+                lambda: server().collect(),
+            )
+        )
+        own_address = config.node(service.node_id).api_address
+        origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)
+        super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
+
+
+def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor | None:
+    """Starts the FIX door of a NodeApp, if its node has one. The caller stops it."""
+    assert isinstance(app, NodeApp)
+    address = app.desk.reads.config.fix_address(node_id)
+    if address is None:
+        return None
+    from raftbook.serving.doors.fix.door import FixDoor  # noqa: PLC0415 (a node without it starts sooner)
+
+    door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind, app.fix_figures)
+    door.start()
+    return door
+
+
+def server_of(service: Node, tls: ssl.SSLContext | None = None) -> BoundedServer:
+    return BoundedServer(partial(NodeApp, service), service.config.limits, tls=tls)

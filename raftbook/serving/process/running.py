@@ -1,0 +1,96 @@
+"""What the processes of a node and of a shard gateway do alike: their loop, their signals and their certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+import signal
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.errors import CertificateError
+from raftbook.security.tls import NodeTls
+
+_log = get_logger()
+
+EXIT_DONE: Final = 0
+
+EXPIRES_SOON: Final = timedelta(days=30)
+
+MAX_DESCRIPTORS: Final = 65_536
+MACOS_DESCRIPTORS: Final = 10_240
+"""What macOS always allows; more is up to its kernel's own limit."""
+
+
+def stop_signal() -> asyncio.Event:
+    """SIGTERM and SIGINT set it."""
+    stop = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    return stop
+
+
+def load_tls(security: SecurityConfig, name: str, hosts: list[str]) -> NodeTls | None:
+    """The certificate of the process with this name, or None without TLS. CertificateError if a file is unfit."""
+    files = security.tls_files(name)
+    if files is None:
+        return None
+    tls = NodeTls.load(
+        files,
+        name,
+        hosts=hosts,
+        require_client_certificates=security.require_client_certificates,
+        now=datetime.now(UTC),
+    )
+    _log_expiry(tls)
+    return tls
+
+
+def reload_tls(tls: NodeTls) -> None:
+    """Renewed certificates, from the next handshakes on; what is unfit is told, and the old ones stay in use."""
+    try:
+        tls.reload(now=datetime.now(UTC))
+    except CertificateError as error:
+        _log.error("certificates not reloaded", code=error.code, error=str(error))
+    else:
+        _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
+        _log_expiry(tls)
+
+
+def _log_expiry(tls: NodeTls) -> None:
+    if tls.expires_at - datetime.now(UTC) < EXPIRES_SOON:
+        _log.warning(
+            "the certificate expires soon",
+            expires=f"{tls.expires_at:%Y-%m-%d}",
+            fix="run `raftbook certs renew ID`, then send SIGHUP to this process",
+        )
+
+
+def raise_descriptor_limit() -> None:
+    """To what the administrator allows: shells start processes with far fewer, for the sake of select()."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    failure: Exception | None = None
+    for most in (MAX_DESCRIPTORS, MACOS_DESCRIPTORS):
+        wanted = most if hard == resource.RLIM_INFINITY else min(hard, most)
+        # "Unlimited" is too many: a forked child closes every one up to the limit.
+        if soft != resource.RLIM_INFINITY and soft >= wanted:
+            return
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        except (ValueError, OSError) as error:
+            failure = error
+        else:
+            return
+    _log.warning("the limit of open files could not be raised", limit=soft, error=str(failure))
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """The loop of uvloop where it is installed, asyncio's own elsewhere."""
+    try:
+        import uvloop  # noqa: PLC0415 (not on every platform)
+    except ImportError:
+        return asyncio.new_event_loop()
+    return uvloop.new_event_loop()

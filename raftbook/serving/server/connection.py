@@ -1,0 +1,142 @@
+"""What the HTTP, WebSocket and FIX connections of a server have in common."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Coroutine, Iterable
+from email.utils import formatdate
+from functools import cache, lru_cache
+from http import HTTPStatus
+from typing import Final
+
+from starlette.types import ASGIApp
+
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import ProblemError
+from raftbook.serving.server.formats.problems import problem_response
+from raftbook.serving.server.quota import Share
+
+_CONTROL_CHARACTERS: Final = bytes([*range(0x09), *range(0x0A, 0x20), 0x7F])
+
+
+@lru_cache(maxsize=1)
+def _date(unix_time_s: int) -> bytes:
+    return formatdate(unix_time_s, usegmt=True).encode()
+
+
+@cache
+def _status_line(status: int) -> bytes:
+    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode()
+
+
+def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> bytes:
+    """The status line and the fields of an answer; the last one on a connection says so."""
+    lines = [_status_line(status), b"date: " + _date(int(time.time())), *map(b": ".join, fields)]
+    text = b"".join(lines)
+    assert text.translate(None, _CONTROL_CHARACTERS) == text, "a field must not end early, or begin another one"
+    if is_last:
+        lines.append(b"connection: close")
+    return b"\r\n".join([*lines, b"", b""])
+
+
+def last_answer(problem: ProblemError, *, has_body: bool = True) -> bytes:
+    """A whole answer, after which the connection is closed."""
+    response = problem_response(problem)
+    return answer_head(problem.status, response.raw_headers, is_last=True) + (bytes(response.body) if has_body else b"")
+
+
+class ServerState:
+    """What all connections of one server share."""
+
+    def __init__(self, app: ASGIApp, limits: LimitsConfig) -> None:
+        self.app = app
+        self.limits = limits
+        self.connections: set[ClientConnection] = set()
+        self.tasks: set[asyncio.Task[None]] = set()
+
+    def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Start a task, and hold it until it is done: the event loop does not."""
+        task = asyncio.get_running_loop().create_task(work)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        return task
+
+
+class ClientConnection(asyncio.Protocol):
+    """`bodies` counts what the connection holds for its client; `on_closed` is called once, when it is gone."""
+
+    transport: asyncio.Transport
+    client: tuple[str, int] | None = None
+    """Address and port of the other end."""
+    server: tuple[str, int] | None = None
+    """Address and port of this end."""
+    is_encrypted = False
+    is_made = False
+    is_leaving = False
+
+    def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
+        self.state = state
+        self.limits = state.limits
+        self.bodies = bodies
+        self.on_closed = on_closed
+        self.loop = asyncio.get_running_loop()
+        self.writable = asyncio.Event()
+        """Set while little waits to be written, and once the connection is gone."""
+        self.writable.set()
+        self._unwritten_bytes = 0
+        self._unwritten_since = 0.0
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Of a stream it is one.
+        self.transport = transport
+        self.is_made = True
+        self.client = _address(transport.get_extra_info("peername"))
+        self.server = _address(transport.get_extra_info("sockname"))
+        self.is_encrypted = transport.get_extra_info("sslcontext") is not None
+        self.state.connections.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 (why does not matter)
+        self.state.connections.discard(self)
+        self.writable.set()
+        self.bodies.release_all()
+        self.on_closed()
+
+    def pause_writing(self) -> None:
+        self.writable.clear()
+
+    def resume_writing(self) -> None:
+        self.writable.set()
+
+    @property
+    def buffered_bytes(self) -> int:
+        """What was written and the system has not taken yet."""
+        try:
+            return self.transport.get_write_buffer_size()
+        except AttributeError:  # asyncio's TLS transport raises it once the connection is gone.
+            return 0
+
+    def close_if_overdue(self) -> None:
+        """The server calls this every so often. It cuts the connection if the client takes nothing for too long."""
+        unwritten_bytes, now_s = self.buffered_bytes, self.loop.time()
+        if not unwritten_bytes or unwritten_bytes != self._unwritten_bytes:
+            self._unwritten_bytes, self._unwritten_since = unwritten_bytes, now_s
+        elif now_s - self._unwritten_since >= self.limits.write_timeout_s:
+            self.cut_for_not_reading()
+
+    def cut_for_not_reading(self) -> None:
+        self.transport.abort()
+
+    def leave(self) -> None:
+        """The server shuts down: tell the client, and finish what it has asked for."""
+        raise NotImplementedError
+
+    def close_if_quiet(self) -> None:
+        """Close the connection if the client waits for nothing. The server calls this while it shuts down."""
+        raise NotImplementedError
+
+    def close_soon(self) -> None:
+        """Tell the client that it is not waited for. An HTTP request that is under way goes on for a while."""
+
+
+def _address(address: object) -> tuple[str, int] | None:
+    return (str(address[0]), int(address[1])) if isinstance(address, tuple) else None

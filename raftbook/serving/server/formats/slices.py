@@ -1,0 +1,272 @@
+"""The rule for large reads. All clients share one loop, and no request may hold it for long.
+
+A read says how many orders or levels it may look at, before it looks at any:
+
+| size                | who reads the state                  | when                                    |
+|---------------------|--------------------------------------|-----------------------------------------|
+| up to SMALL_READING | the loop                             | at once, unless this turn has had many  |
+| up to LARGEST_COPY  | the loop                             | one at a time, with clients in turn     |
+| larger              | a forked child, from its own memory  | the same, in a queue of their own       |
+
+Most of the time goes into turning orders, events and reports into JSON or CBOR. So a handler returns them as Items,
+which are written a slice at a time. An answer stays a list of pieces until it is sent, since even one copy can be long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from array import array
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import islice
+from typing import Any, Final, NamedTuple, TypeGuard, TypeVar, cast, overload
+from weakref import WeakValueDictionary
+
+import cbor2
+import msgspec
+
+from raftbook.cluster.node.forked_child import written_by_child
+from raftbook.formats.json import dumps
+from raftbook.serving.server.formats.media_types import CBOR
+from raftbook.vocabulary.cbor import ARRAY, head
+
+SLICE_BYTES: Final = 1 << 17
+"""How much of an answer is written in one turn of the loop. It takes 2 to 4 ms."""
+FIRST_SLICE_BYTES: Final = 1 << 13
+"""The first slice is smaller, because many answers may begin in one turn of the loop."""
+SMALL_READING: Final = 500
+"""Readings of up to this many orders do not wait for large ones."""
+LARGEST_COPY: Final = 5_000
+"""The loop copies at most so many orders for one read. It takes up to 15 ms, about as long as a fork."""
+SMALL_IN_A_TURN: Final = 2_000
+"""Small readings of so many orders together begin at once in one turn of the loop. The others wait."""
+TINY_READING: Final = 20
+"""Such a reading costs no more than its request, so it never waits."""
+PART: Final = 500
+"""How many values of a long list are worked on in one turn of the loop."""
+
+_T = TypeVar("_T")
+_TOGETHER: Final = 16
+"""How many elements are encoded with one call, which is faster than one by one."""
+_MAP: Final = 0xA0
+
+
+class Items(NamedTuple):
+    """An array in an answer. `write` gets each of `values` once, in order. They must not change any more."""
+
+    values: Sequence[Any]
+    write: Callable[[Any], object]
+
+
+class Packed(Sequence[bytes]):
+    """A long list of byte strings in one buffer. A million objects would take long even to free."""
+
+    def __init__(self) -> None:
+        self._data = bytearray()
+        self._starts = array("Q", [0])
+
+    def extend(self, values: Iterable[bytes]) -> None:
+        for value in values:
+            self._data += value
+            self._starts.append(len(self._data))
+
+    def __len__(self) -> int:
+        return len(self._starts) - 1
+
+    @overload
+    def __getitem__(self, at: int) -> bytes: ...
+    @overload
+    def __getitem__(self, at: slice) -> Sequence[bytes]: ...
+    def __getitem__(self, at: int | slice) -> bytes | Sequence[bytes]:
+        if isinstance(at, slice):
+            return [self[one] for one in range(len(self))[at]]
+        at = range(len(self))[at]
+        return bytes(self._data[self._starts[at] : self._starts[at + 1]])
+
+
+class _Queue:
+    """Lets one in at a time. Each client has only one place in the queue, however much it requests."""
+
+    def __init__(self) -> None:
+        self._first = asyncio.Lock()
+        self._first_of: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def place(self, client: str) -> AsyncIterator[None]:
+        own = self._first_of.setdefault(client, asyncio.Lock())
+        async with own, self._first:
+            yield
+
+
+class Slices:
+    """Shares the loop between all answers of an application. Without `may_fork`, the loop makes all of them."""
+
+    def __init__(self) -> None:
+        self.may_fork = True
+        self._slice = asyncio.Lock()
+        self._small, self._large, self._forked = _Queue(), _Queue(), _Queue()
+        self._read_in_turn = 0
+
+    async def turn(self) -> None:
+        """Waits until the caller may hold the loop for a slice. Callers take turns in the order of their arrival."""
+        async with self._slice:
+            await asyncio.sleep(0)
+
+    def may_read_now(self, size: int) -> bool:
+        """Whether a reading of `size` orders need not wait. If so, it counts as done."""
+        if size <= TINY_READING:
+            return True
+        if size > SMALL_READING or self._read_in_turn + size > SMALL_IN_A_TURN:
+            return False
+        if not self._read_in_turn:
+            asyncio.get_running_loop().call_soon(self._begin_turn)
+        self._read_in_turn += size
+        return True
+
+    def _begin_turn(self) -> None:
+        self._read_in_turn = 0
+
+    @asynccontextmanager
+    async def reading(self, client: str, size: int) -> AsyncIterator[None]:
+        """Use this around the loop's work on an answer from `size` orders. That work must be bounded, or take turns."""
+        if self.may_read_now(size):
+            yield
+        elif size <= SMALL_READING:
+            async with self._small.place(client):
+                await self.turn()
+            yield
+        else:
+            async with self._large.place(client):
+                await self.turn()
+                yield
+
+    async def pieces(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> list[bytes]:
+        """An answer from `size` orders, however many they are, in pieces.
+
+        `begin` is called on the loop when the read has its turn. It must leave the work to what it returns, such as a
+        generator. That sees the same state as `begin`, until its first piece. Raises as `written_by_child` does.
+        """
+        if size <= LARGEST_COPY or not self.may_fork:
+            async with self.reading(client, size):
+                return await self._collected(begin())
+        async with self._forked.place(client):
+            await self.turn()
+            return await written_by_child(_in_slices(begin()))
+
+    async def values(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> Sequence[bytes]:
+        """As `pieces`, for a list of encoded values. All of them are from the state that `begin` sees."""
+        if size <= LARGEST_COPY or not self.may_fork:
+            async with self.reading(client, size):
+                return list(begin())
+        async with self._forked.place(client):
+            await self.turn()
+            parts, packed = await written_by_child(_packed_parts(begin())), Packed()
+            parts.reverse()
+            while parts:
+                packed.extend(msgspec.msgpack.decode(parts.pop()))
+                await self.turn()
+        return packed
+
+    async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
+        """The values, PART of them in each turn."""
+        for first in range(0, len(values), PART):
+            if first:
+                await self.turn()
+            yield values[first : first + PART]
+
+    async def encoded(self, document: object, media_type: str) -> list[bytes]:
+        """The encoded document, in pieces. It may have plain values, Raw JSON and Items."""
+        return await self._collected(pieces_of(document, media_type))
+
+    async def _collected(self, pieces: Iterable[bytes]) -> list[bytes]:
+        collected: list[bytes] = []
+        written: list[bytes] = []
+        size_bytes = SLICE_BYTES - FIRST_SLICE_BYTES
+        for piece in pieces:
+            written.append(piece)
+            size_bytes += len(piece)
+            if size_bytes >= SLICE_BYTES:
+                collected.append(b"".join(written))
+                written, size_bytes = [], 0
+                await self.turn()
+        return [*collected, b"".join(written)] if written or not collected else collected
+
+
+def _in_slices(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    waiting = bytearray()
+    for piece in pieces:
+        waiting += piece
+        while len(waiting) > SLICE_BYTES:
+            yield bytes(waiting[:SLICE_BYTES])
+            del waiting[:SLICE_BYTES]
+    yield bytes(waiting)
+
+
+def _packed_parts(values: Iterable[bytes]) -> Iterator[bytes]:
+    left = iter(values)
+    while part := list(islice(left, 10 * PART)):
+        yield msgspec.msgpack.encode(part)
+
+
+def pieces_of(document: object, media_type: str) -> Iterator[bytes]:
+    """The encoded document in pieces of a few Items each. The caller decides when to go on."""
+    return _cbor(document) if media_type == CBOR else _json(document)
+
+
+def _json(value: object) -> Iterator[bytes]:
+    if type(value) is Items:
+        separator = b"["
+        for elements in _written(value):
+            kinds = set(map(type, elements))
+            if dict in kinds and any(map(_has_items, elements)):
+                for element in elements:
+                    yield separator
+                    yield from _json(element)
+                    separator = b","
+            else:
+                yield separator
+                yield b",".join(cast("list[bytes]", elements)) if kinds == {msgspec.Raw} else dumps(elements)[1:-1]
+                separator = b","
+        yield b"]" if value.values else b"[]"
+    elif _has_items(value):
+        separator = b"{"
+        for name, member in value.items():
+            yield separator + dumps(name) + b":"
+            yield from _json(member)
+            separator = b","
+        yield b"}"
+    else:
+        yield dumps(value)
+
+
+def _cbor(value: object) -> Iterator[bytes]:
+    if type(value) is Items:
+        yield head(ARRAY, len(value.values))
+        for elements in _written(value):
+            if any(map(_has_items, elements)):
+                for element in elements:
+                    yield from _cbor(element)
+            else:
+                yield _cbor_bytes(elements)[len(head(ARRAY, len(elements))) :]
+    elif _has_items(value):
+        yield head(_MAP, len(value))
+        for name, member in value.items():
+            yield _cbor_bytes(name)
+            yield from _cbor(member)
+    else:
+        yield _cbor_bytes(value)
+
+
+def _cbor_bytes(value: object) -> bytes:
+    """Raw JSON becomes its values."""
+    return cbor2.dumps(value, default=lambda encoder, raw: encoder.encode(msgspec.json.decode(raw)))
+
+
+def _written(items: Items) -> Iterator[list[object]]:
+    values, write = items
+    for first in range(0, len(values), _TOGETHER):
+        yield list(map(write, values[first : first + _TOGETHER]))
+
+
+def _has_items(value: object) -> TypeGuard[dict[str, object]]:
+    return type(value) is dict and Items in map(type, value.values())

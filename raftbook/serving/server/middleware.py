@@ -1,0 +1,73 @@
+"""ASGI middleware that every request passes. The middleware for web pages is in origins.py.
+
+It returns what the next application returns, and does not await it: that saves a coroutine for each request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from raftbook.errors import ProblemError
+from raftbook.security.client_addresses import TrustedProxies
+from raftbook.serving.server.formats.headers import list_header_of
+from raftbook.serving.server.formats.problems import problem_response
+
+
+@dataclass
+class AnswerHeaders:
+    """Adds `headers` to every answer. Calls `headers` when the answer is sent. Their names must be in lower case."""
+
+    app: ASGIApp
+    headers: Callable[[Scope], list[tuple[bytes, bytes]]]
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        def send_with_headers(message: Message) -> Awaitable[None]:
+            if message["type"] == "http.response.start":
+                message["headers"] = [*message.get("headers", ()), *self.headers(scope)]
+            return send(message)
+
+        return self.app(scope, receive, send_with_headers)
+
+
+@dataclass
+class Checked:
+    """Calls `check` before the application. If it raises a ProblemError, that is the answer.
+
+    `refuse` makes the answer.
+    """
+
+    app: ASGIApp
+    check: Callable[[Scope], None]
+    refuse: Callable[[ProblemError], ASGIApp] = problem_response
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        answer: ASGIApp = self.app
+        try:
+            self.check(scope)
+        except ProblemError as problem:
+            answer = self.refuse(problem)
+        return answer(scope, receive, send)
+
+
+class ForwardedClients:
+    """Replaces the address of a trusted proxy with that of its client, for limits and logs.
+
+    It ignores X-Forwarded-Proto, because with that a request could claim that it came over TLS.
+    """
+
+    def __init__(self, app: ASGIApp, trusted_proxies: Iterable[str]) -> None:
+        """`trusted_proxies` are IP addresses and networks."""
+        self._app = app
+        self._proxies = TrustedProxies(trusted_proxies)
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        client = scope.get("client")
+        if self._proxies and client is not None:
+            forwarded_for = list_header_of(scope, b"x-forwarded-for")
+            address = self._proxies.client_of(client[0], forwarded_for)
+            if address != client[0]:
+                scope["client"] = (address, 0)  # Proxies do not send the port.
+        return self._app(scope, receive, send)

@@ -1,0 +1,151 @@
+"""Which web pages may call a node: those that the nodes of its own cluster serve, and no others.
+
+A browser lets any page send requests to any address, including 127.0.0.1. It only hides the answer from the page,
+unless the server allows the page's origin (CORS). For WebSockets it does not even do that. So a node refuses requests
+from foreign pages before it does anything. Programs other than browsers send no Origin and are not affected.
+
+If a foreign host name leads to 127.0.0.1, a page from there looks like the node's own (DNS rebinding). So a node on
+loopback answers only requests to its own names, because no page can set the Host header. Over TLS, the certificate
+proves the name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import lru_cache, partial
+from typing import Final
+from urllib.parse import urlsplit
+
+from starlette.datastructures import MutableHeaders
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from raftbook.cluster.config.cluster import is_loopback
+from raftbook.errors import ProblemError
+from raftbook.security.signing import CLUSTER_ID_HEADER, KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
+from raftbook.serving.server.conversation import is_handshake
+from raftbook.serving.server.formats.headers import header_of
+from raftbook.serving.server.formats.problems import problem_response
+
+_LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
+_READING_METHODS: Final = frozenset({"GET", "HEAD"})
+
+_PREFLIGHT_HEADERS: Final = {
+    "Access-Control-Allow-Methods": "GET, HEAD, POST, PATCH, DELETE",
+    "Access-Control-Allow-Headers": (
+        f"Authorization, Content-Type, {KEY_HEADER}, {TIMESTAMP_HEADER}, {NONCE_HEADER}, {SIGNATURE_HEADER}, "
+        f"{CLUSTER_ID_HEADER}"
+    ),
+    "Access-Control-Max-Age": "600",
+    "Vary": "Origin",
+}
+
+
+class AllowedOrigins:
+    """The origins of a cluster's pages. `api_addresses` returns the addresses (HOST:PORT) of its nodes now.
+
+    `allowed_origins` are those of reverse proxies. They are valid for any scheme and Host, since a proxy may change
+    both.
+    """
+
+    def __init__(
+        self, api_addresses: Callable[[], Sequence[str]], own_address: str, allowed_origins: Sequence[str] = ()
+    ) -> None:
+        self._api_addresses = api_addresses
+        self._behind_proxies = frozenset(allowed_origins)
+        self._on_loopback = is_loopback(_host_of(own_address))
+        self._proxied_hosts = [_host_of(origin.partition("://")[2]) for origin in allowed_origins]
+
+    def is_known_host(self, host: str) -> bool:
+        """Whether `host` (HOST or HOST:PORT) is a name of this node. The port may differ, as for a tunnel."""
+        if not self._on_loopback or _is_loopback_address(host):
+            return True
+        name = _host_of(host)
+        return name != "" and name in (*self._proxied_hosts, *map(_host_of, self._api_addresses()))
+
+    def allows(self, origin: str, scheme: str, host: str) -> bool:
+        """Whether a page of `origin` may call. `scheme` (http, https) and `host` (HOST:PORT) are the request's."""
+        if origin in self._behind_proxies:
+            return True
+        if not origin.startswith(f"{scheme}://"):
+            return False
+        if origin.removeprefix(f"{scheme}://") in _names_of(tuple(self._api_addresses())):
+            return True
+        name = _host_of(host)
+        is_own_page = origin == f"{scheme}://{host}" and name != ""
+        return is_own_page and (not self._on_loopback or is_loopback(name))
+
+
+@dataclass
+class OnlyOwnPages:
+    """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a plain GET.
+
+    A request for a host name that is not this node's gets 403 too. `refuse` makes these answers.
+    """
+
+    app: ASGIApp
+    origins: AllowedOrigins
+    refuse: Callable[[ProblemError], ASGIApp] = problem_response
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        host, origin = header_of(scope, b"host"), header_of(scope, b"origin")
+        app = self.app
+        # Over TLS, the browser has compared the host with the certificate.
+        if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
+            problem = ProblemError(
+                403,
+                "foreign_host",
+                f"this node listens on a loopback address and does not answer to the host name {host[:100]!a}; use "
+                "localhost, 127.0.0.1, [::1], or the api_address in the configuration. If that is the name of your "
+                "reverse proxy, add its origin to allowed_origins in [security]",
+            )
+            app = self.refuse(problem)
+        elif origin is None:
+            pass
+        elif self.origins.allows(origin, scope["scheme"], host or ""):
+            if scope["method"] == "OPTIONS" and header_of(scope, b"access-control-request-method") is not None:
+                allowed = {"Access-Control-Allow-Origin": origin, **_PREFLIGHT_HEADERS}
+                app = Response(status_code=204, headers=allowed)
+            else:
+                send = partial(_send_readable, origin, send)
+        elif scope["method"] not in _READING_METHODS or is_handshake(scope):
+            problem = ProblemError(
+                403,
+                "foreign_origin",
+                f"a web page from {origin[:100]!a} may not call this node; only pages served by nodes of its cluster "
+                "may. Open the page at the api_address of a node as it is in the configuration. If your own reverse "
+                "proxy serves the page, add its origin to allowed_origins in [security]",
+            )
+            app = self.refuse(problem)
+        return app(scope, receive, send)
+
+
+def _send_readable(origin: str, send: Send, message: Message) -> Awaitable[None]:
+    if message["type"] == "http.response.start":
+        answer = MutableHeaders(scope=message)
+        answer["Access-Control-Allow-Origin"] = origin
+        answer["Access-Control-Expose-Headers"] = "*"
+        answer.add_vary_header("Origin")
+    return send(message)
+
+
+@lru_cache(maxsize=8)
+def _is_loopback_address(address: str) -> bool:
+    """Cached, since each request has a Host, and parsing it takes long."""
+    return is_loopback(_host_of(address))
+
+
+@lru_cache(maxsize=8)
+def _names_of(addresses: tuple[str, ...]) -> frozenset[str]:
+    """The addresses. For a loopback address, also the same port with the other names of loopback."""
+    ports = [address.rpartition(":")[2] for address in addresses if is_loopback(_host_of(address))]
+    return frozenset([*addresses, *(f"{name}:{port}" for name in _LOOPBACK_HOSTS for port in ports)])
+
+
+def _host_of(address: str) -> str:
+    """The host in HOST or HOST:PORT, or no text if that is invalid."""
+    try:
+        return urlsplit(f"//{address}").hostname or ""
+    except ValueError:
+        return ""

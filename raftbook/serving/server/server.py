@@ -1,0 +1,195 @@
+"""The HTTP server of a node, or of a gateway to shards: bounded in every way, and left without loss."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import resource
+import socket
+import ssl
+import sys
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from starlette.types import ASGIApp
+from structlog import get_logger
+
+from raftbook.basics.listening import Acceptor, connect_protocol
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import ProblemError
+from raftbook.security.client_addresses import source_of
+from raftbook.serving.server.connection import ClientConnection, ServerState, last_answer
+from raftbook.serving.server.figures import ServerFigures
+from raftbook.serving.server.http_protocol import QUIET_S, NodeHttpProtocol
+from raftbook.serving.server.quota import Share, quota_of_bodies, quota_of_connections
+
+_log = get_logger()
+
+DRAIN_S: Final = 3
+"""Then, for the answers that clients wait for; and as long again for what nobody waits for."""
+
+LISTEN_BACKLOG: Final = 1024
+
+RESERVED_DESCRIPTORS: Final = 128
+"""What clients must leave to the log, the snapshots and the peers: a log that cannot open a segment halts the node."""
+
+_LEAVE_INTERVAL_S: Final = 0.02
+_TICK_S: Final = 0.1
+"""How often the server looks whether it is to shut down."""
+_TICKS_BETWEEN_CHECKS: Final = 5
+"""Of connections that are overdue."""
+_TLS_SHUTDOWN_S: Final = 2.0
+"""For a client to say that it has read the end of an encrypted connection."""
+
+
+NewConnection = Callable[[ServerState, Share, Callable[[], None]], ClientConnection]
+"""Takes the arguments of a ClientConnection."""
+
+
+def _max_client_connections() -> int:
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return sys.maxsize if limit == resource.RLIM_INFINITY else limit - min(RESERVED_DESCRIPTORS, limit // 2)
+
+
+class BoundedServer:
+    """An HTTP server in the process's own event loop. With `tls` it speaks HTTPS, and nothing else.
+
+    It leaves so that no client is left in doubt: what a client could send before it knew is answered.
+
+    `make` makes the application, which may ask for the server's figures.
+    """
+
+    def __init__(
+        self,
+        make: Callable[[Callable[[], ServerFigures]], ASGIApp],
+        limits: LimitsConfig,
+        *,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        self.server_state = ServerState(make(self.figures), limits)
+        self.started = False
+        self.should_exit = False
+        """Set it to have the server shut down."""
+        self._tls = tls
+        self._table = quota_of_connections(
+            min(limits.max_connections, _max_client_connections()), limits.max_connections_per_address
+        )
+        self._bodies = quota_of_bodies(limits.max_held_body_bytes, limits.max_held_body_bytes_per_address)
+        self._acceptors: list[Acceptor] = []
+        self._connecting: set[asyncio.Task[None]] = set()
+
+    def figures(self) -> ServerFigures:
+        """For whoever watches the process."""
+        return ServerFigures(len(self.server_state.connections), self._bodies.held, self._bodies.refused)
+
+    async def serve(self, sockets: Sequence[socket.socket]) -> None:
+        """Serve clients on these sockets, which are bound already, until `should_exit` is set."""
+        self.start(sockets)
+        ticks = 0
+        while not self.should_exit:
+            await asyncio.sleep(_TICK_S)
+            ticks += 1
+            if ticks % _TICKS_BETWEEN_CHECKS == 0:
+                self._close_overdue()
+        await self.shutdown()
+
+    def start(self, sockets: Sequence[socket.socket]) -> None:
+        self._acceptors = [self.listen(listener, NodeHttpProtocol) for listener in sockets]
+        self.started = True
+
+    def listen(self, listener: socket.socket, new: NewConnection) -> Acceptor:
+        """Accepts connections of any protocol, with the server's TLS and within its limits. Raises OSError.
+
+        The caller closes the acceptor.
+        """
+        acceptor = Acceptor(listener, partial(self._take, new))
+        try:
+            acceptor.start(LISTEN_BACKLOG)
+        except OSError:
+            listener.close()
+            raise
+        return acceptor
+
+    async def shutdown(self) -> None:
+        """Stop listening; give each connection a last answer. One that has been quiet for a while gets a 503."""
+        for acceptor in self._acceptors:
+            acceptor.close()
+        # Those that the system had accepted and the loop had not: their clients may have sent something already.
+        if self._connecting:
+            _, silent = await asyncio.wait(self._connecting, timeout=QUIET_S)
+            for task in silent:
+                task.cancel()
+        state = self.server_state
+        for connection in tuple(state.connections):
+            connection.leave()
+        await self._drain(lambda: state.connections, lambda connection: connection.close_if_quiet())
+        # What is left waits for the log, or does not read.
+        for connection in tuple(state.connections):
+            connection.close_soon()
+        await self._drain(lambda: state.connections or state.tasks, lambda _: None)
+        for task in tuple(state.tasks):
+            task.cancel()
+        for connection in tuple(state.connections):
+            connection.transport.abort()
+
+    async def _drain(self, is_left: Callable[[], object], close: Callable[[ClientConnection], None]) -> None:
+        """Wait for at most DRAIN_S, as long as something `is_left`, and `close` connections meanwhile."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + DRAIN_S
+        while is_left() and loop.time() < deadline:
+            slept_at = loop.time()
+            await asyncio.sleep(_LEAVE_INTERVAL_S)
+            if loop.time() - slept_at >= QUIET_S:
+                continue  # It was the node that was quiet: what came meanwhile is read in the next turn.
+            for connection in tuple(self.server_state.connections):
+                close(connection)
+            self._close_overdue()
+
+    def _close_overdue(self) -> None:
+        for connection in tuple(self.server_state.connections):
+            connection.close_if_overdue()
+
+    # One connection.
+
+    def _take(self, new: NewConnection, connection: socket.socket, address: str) -> None:
+        source = source_of(address)
+        reason = self._table.take(source)
+        if reason is None:
+            task = asyncio.create_task(self._connect(new, connection, source), name="connect")
+            self._connecting.add(task)
+            task.add_done_callback(self._connected)
+            return
+        _log.warning("client refused", source=source, reason=reason)
+        with connection, contextlib.suppress(OSError):  # It may be gone already.
+            if self._tls is None and new is NodeHttpProtocol:
+                connection.send(last_answer(ProblemError(503, "too_many_connections", reason, retry_after_s=1.0)))
+
+    async def _connect(self, new: NewConnection, connection: socket.socket, source: str) -> None:
+        """Until the connection has its protocol, or has come to nothing."""
+        protocol: ClientConnection | None = None
+
+        def new_protocol() -> ClientConnection:
+            nonlocal protocol
+            protocol = new(self.server_state, Share(self._bodies, source), partial(self._table.release, source))
+            return protocol
+
+        try:
+            fault = await connect_protocol(
+                connection,
+                new_protocol,
+                tls=self._tls,
+                handshake_timeout_s=self.server_state.limits.tls_handshake_timeout_s,
+                shutdown_timeout_s=_TLS_SHUTDOWN_S,
+            )
+        finally:
+            if protocol is None or not protocol.is_made:  # Else its end has been told, or will be.
+                connection.close()
+                self._table.release(source)
+        if fault is not None:
+            _log.warning("client not connected", source=source, reason=fault)
+
+    def _connected(self, task: asyncio.Task[None]) -> None:
+        self._connecting.discard(task)
+        if not task.cancelled():
+            task.result()  # Raises what nobody foresaw, and the node halts.

@@ -1,0 +1,416 @@
+"""One WebSocket connection, on the I/O-free protocol of `websockets`. It is the Socket of a door's Conversation.
+
+A door writes whole frames: those of a server are not masked, so the same bytes do for all subscribers, and nothing is
+copied or encoded here.
+
+What a client can do with frames that the door never sees is bounded here:
+
+| bound | at the bound |
+|---|---|
+| SLICE_BYTES of what came, in one turn of the loop | the rest waits for the next turn, and nothing more is read |
+| MAX_CONTROL_FRAMES_PER_S: pings and pongs | closed (1008) |
+| MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | closed (1008) |
+| MAX_FRAGMENTS of a message | closed (1009) |
+| the share of `max_held_body_bytes`, of what is not a whole message yet | closed (1013) |
+| MAX_PONG_BACKLOG_BYTES that wait to be written when a ping comes | cut |
+| PING_INTERVAL_S without a word, and PONG_TIMEOUT_S after a ping | closed (1011) |
+| `write_timeout_s`, in which a client takes nothing | cut |
+| whatever makes the library raise | cut, and logged |
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import Callable, Coroutine, Sequence
+from http import HTTPStatus
+from typing import Final
+
+from structlog import get_logger
+from websockets.frames import Frame, Opcode
+from websockets.http11 import Request
+from websockets.protocol import SEND_EOF
+from websockets.server import ServerProtocol
+
+from raftbook.errors import ProblemError
+from raftbook.serving.server.client_frames import frame_bytes, read_plain_frames
+from raftbook.serving.server.connection import ClientConnection, ServerState, last_answer
+from raftbook.serving.server.conversation import (
+    GOING_AWAY,
+    INTERNAL_ERROR,
+    INVALID_TEXT,
+    MESSAGE_TOO_BIG,
+    POLICY_VIOLATION,
+    TRY_AGAIN_LATER,
+    Begin,
+    Conversation,
+)
+from raftbook.serving.server.formats.problems import unexpected
+from raftbook.serving.server.quota import Share
+from raftbook.serving.server.request_head import RequestHead
+
+_log = get_logger()
+
+MAX_FRAME_BYTES: Final = 64 << 10
+"""Of a client's message; a larger one closes the connection (1009)."""
+MAX_WHOLE_FRAME_BYTES: Final = MAX_FRAME_BYTES + 14
+"""With the longest header. Of a longer frame the library gets the beginning, and refuses it."""
+PING_INTERVAL_S: Final = 20.0
+PONG_TIMEOUT_S: Final = 20.0
+CLOSE_TIMEOUT_S: Final = 10.0
+"""For the client to take what it was sent and the close frame; then the connection is cut."""
+LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
+"""The same when the node shuts down: it does not wait for clients that do not read."""
+
+SLICE_BYTES: Final = 8 << 10
+"""The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
+BACKLOG_SLICE_BYTES: Final = 1 << 18
+MAX_CONTROL_FRAMES_PER_S: Final = 200
+TINY_FRAGMENT_BYTES: Final = 16
+MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
+"""Other fragments are not counted: they cost no more than small messages. Many libraries begin or end a message with an
+empty fragment, so those two are not counted either."""
+MAX_FRAGMENTS: Final = 256
+MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
+_CONTROL_BIT: Final = 0x08
+"""In the first byte of a ping, a pong and a close frame."""
+
+
+class NodeWebSocketProtocol(ClientConnection):
+    def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
+        super().__init__(state, bodies, on_closed)
+        self._library = ServerProtocol(max_size=MAX_FRAME_BYTES)
+        self._is_open = False
+        self._conversation: Conversation | None = None
+        self._holding: asyncio.Task[None] | None = None
+        self._untaken = b""
+        """What came and waits: for a turn of the loop, for the door, or for the end of its frame."""
+        self._is_paused = False
+        self._fragments: list[bytes] = []
+        self._is_text = False
+        """Whether the message of the fragments is text."""
+        self._heard_at = self.loop.time()
+        self._pinged_at: float | None = None
+        self._cut_at: float | None = None
+        self._counts: Counter[str] = Counter()
+        """Frames in this second, by their kind."""
+        self._counted_since = 0.0
+        self._backlog: deque[bytes] = deque()
+        """The rest of a long frame, and what was written after it. SEND_EOF stands for the end of the connection."""
+        self._backlog_bytes = 0
+        self._is_sending = False
+
+    # The handshake.
+
+    def open(self, head: RequestHead, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
+        """Takes over a connection, and answers its handshake with these further `fields`."""
+        self._library.receive_data(head.to_bytes())
+        requests = self._library.events_received()
+        if not requests:
+            # One parser took the header, the other one did not: it has too many fields, or one that is too long.
+            detail = "the header of the WebSocket request is not valid; send fewer and shorter fields, and no body"
+            self.transport.write(last_answer(ProblemError(400, "malformed_request", detail)))
+            self.transport.close()
+            return
+        assert isinstance(requests[0], Request)
+        response = self._library.accept(requests[0])
+        for name, value in fields:
+            response.headers[name.decode("latin-1")] = value.decode("latin-1")
+        self._library.send_response(response)
+        self._write_of_library()
+        if response.status_code != HTTPStatus.SWITCHING_PROTOCOLS:
+            return
+        self._is_open = True
+        try:
+            self._conversation = begin(self)
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+        self._read_on()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._backlog.clear()
+        self._backlog_bytes = 0
+        self._end_conversation()
+        # The library and its parser refer to each other, and a node's garbage collector would not find them.
+        vars(self._library).clear()
+
+    def _end_conversation(self) -> None:
+        """The door hears of it in a later turn of the loop, since it may be writing right now."""
+        self._is_open = False
+        conversation, self._conversation = self._conversation, None
+        if conversation is not None:
+            self.state.run(self._close(conversation))
+
+    async def _close(self, conversation: Conversation) -> None:
+        if self._holding is not None:
+            await self._holding
+        await self._guarded(conversation.closed())
+
+    async def _guarded(self, work: Coroutine[None, None, None]) -> None:
+        try:
+            await work
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        unexpected(error, client=self.client)
+        self.end(INTERNAL_ERROR, "the server had an internal error; its log has the details")
+
+    # What came.
+
+    def data_received(self, data: bytes) -> None:
+        self._heard_at, self._pinged_at = self.loop.time(), None
+        self._untaken += data
+        if not self._is_paused:
+            self._take()
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        self._send_soon()
+        self.loop.call_soon(self._read_on)
+
+    def _pause(self) -> None:
+        self._is_paused = True
+        if not self.transport.is_closing():
+            self.transport.pause_reading()
+
+    def _read_on(self) -> None:
+        """Take what waits, and read more unless there is too much of it."""
+        if self.transport.is_closing() or self._is_waiting:
+            return
+        self._is_paused = False
+        self._take()
+        if not (self._is_paused or self.transport.is_closing()):
+            self.transport.resume_reading()
+
+    def _take(self) -> None:
+        """As much of what came as a turn of the loop has time for: SLICE_BYTES, or one frame that is larger."""
+        came = data = self._untaken
+        if len(came) > SLICE_BYTES:
+            data = came[: max(SLICE_BYTES, min(frame_bytes(came, 0) or 0, MAX_WHOLE_FRAME_BYTES))]
+        try:
+            taken_bytes = self._take_frames(data)
+        except Exception as error:  # noqa: BLE001 (no bytes of a client may raise what reaches the loop and halts the node)
+            _log.warning("websocket cut", client=self.client, error=f"{type(error).__name__}: {error}")
+            self.transport.abort()
+        if self.transport.is_closing():
+            self._untaken = b""
+            return
+        self._untaken = came[taken_bytes:]
+        self._count_unfinished()
+        if self._untaken and self._is_waiting:
+            self._pause()
+        elif len(data) < len(came):
+            self._pause()
+            self.loop.call_soon(self._read_on)
+
+    def _take_frames(self, data: bytes) -> int:
+        """Takes the frames that are whole, as long as the door listens. Returns how many bytes they have.
+
+        Plain frames go straight to the door. The library gets all others, one by one: its parser would be most of
+        what an order costs here.
+        """
+        at = 0
+        while at < len(data) and not self.transport.is_closing():
+            if self._is_waiting and not data[at] & _CONTROL_BIT:
+                break
+            if self._is_open and not self._fragments and (plain := read_plain_frames(data, at)).payloads:
+                at = plain.ends[self._hand_over(plain.payloads, is_text=plain.is_text) - 1]
+                continue
+            size = frame_bytes(data, at)
+            if size is None or (at + size > len(data) and size <= MAX_WHOLE_FRAME_BYTES):
+                break
+            self._library.receive_data(data[at : at + size])
+            at += size
+            for event in self._library.events_received():
+                assert isinstance(event, Frame)
+                self._take_frame(event)
+            self._write_of_library()
+        return at
+
+    @property
+    def _is_waiting(self) -> bool:
+        """Whether messages have to wait. After the end they are dropped."""
+        return self._is_open and not self.is_listening
+
+    def _hand_over(self, messages: Sequence[bytes], *, is_text: bool) -> int:
+        assert self._conversation is not None, "it is open"
+        try:
+            return self._conversation.take(messages, is_text)
+        except Exception as error:  # noqa: BLE001 (it ends this connection and no other)
+            self._fail(error)
+            return len(messages)
+
+    def _take_frame(self, frame: Frame) -> None:
+        """The library has checked the frame. If it is a ping or a close frame, it has answered it too."""
+        if not self._is_open or frame.opcode is Opcode.CLOSE:
+            return
+        if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:
+            self.transport.abort()
+        if frame.opcode in (Opcode.PING, Opcode.PONG):
+            self._count("pings and pongs", MAX_CONTROL_FRAMES_PER_S)
+            return
+        if frame.opcode is not Opcode.CONT:
+            self._is_text = frame.opcode is Opcode.TEXT
+        elif not frame.fin and len(frame.data) < TINY_FRAGMENT_BYTES:
+            self._count(f"fragments of less than {TINY_FRAGMENT_BYTES} bytes", MAX_TINY_FRAGMENTS_PER_S)
+        self._fragments.append(bytes(frame.data))
+        if frame.fin:
+            message, self._fragments = b"".join(self._fragments), []
+            self._take_message(message)
+        elif len(self._fragments) > MAX_FRAGMENTS:
+            self._fragments = []
+            self.end(MESSAGE_TOO_BIG, f"a message of more than {MAX_FRAGMENTS} fragments")
+
+    def _take_message(self, message: bytes) -> None:
+        try:
+            if self._is_text:
+                message.decode()
+        except UnicodeDecodeError:
+            self._library.fail(INVALID_TEXT, "a text message must be valid UTF-8")
+        else:
+            self._hand_over([message], is_text=self._is_text)
+
+    def _count(self, kind: str, most_per_s: int) -> None:
+        now_s = self.loop.time()
+        if now_s - self._counted_since >= 1:
+            self._counts, self._counted_since = Counter(), now_s
+        self._counts[kind] += 1
+        if self._counts[kind] > most_per_s:
+            self.end(POLICY_VIOLATION, f"more than {most_per_s} {kind} in a second")
+
+    def _count_unfinished(self) -> None:
+        """End the connection if all connections together hold too much that is not a whole message yet."""
+        more_bytes = sum(map(len, self._fragments)) + len(self._untaken) - self.bodies.held
+        if more_bytes < 0:
+            self.bodies.release(-more_bytes)
+        elif more_bytes and self.bodies.take(more_bytes) is not None:
+            self.end(TRY_AGAIN_LATER, "too many bytes of incomplete messages are in progress; try again later")
+            self.transport.close()
+
+    def _write_of_library(self) -> None:
+        """What the library answers. After its last word the server closes the connection (RFC 6455, section 7.1.1)."""
+        answers = self._library.data_to_send()
+        if answers and not self.transport.is_closing():
+            self._write(b"".join(answers))
+            if SEND_EOF in answers:
+                self._end_conversation()
+                if self._backlog:
+                    self._backlog.append(SEND_EOF)
+                else:
+                    self.transport.close()
+
+    def _write(self, data: bytes) -> None:
+        if not self._backlog:
+            self.transport.write(data)
+        elif data:
+            self._backlog.append(data)
+            self._backlog_bytes += len(data)
+
+    def _send_soon(self) -> None:
+        if self._backlog and not self._is_sending and self.writable.is_set():
+            self._is_sending = True
+            self.loop.call_soon(self._send_backlog)
+
+    def _send_backlog(self) -> None:
+        """Gives the transport a slice of the backlog. With TLS, it encrypts all that it gets at once."""
+        self._is_sending = False
+        until_bytes = self._backlog_bytes - BACKLOG_SLICE_BYTES
+        while self._backlog and self._backlog_bytes > until_bytes and not self.transport.is_closing():
+            data = self._backlog.popleft()
+            self._backlog_bytes -= len(data)
+            if data == SEND_EOF:
+                self.transport.close()
+            else:
+                self.transport.write(data)
+        if not self._backlog:
+            self._read_on()
+        elif not self.transport.is_closing():
+            self._send_soon()
+
+    # What the door uses.
+
+    @property
+    def is_open(self) -> bool:
+        return self._is_open and not self.transport.is_closing()
+
+    @property
+    def is_listening(self) -> bool:
+        return self._holding is None and self.writable.is_set() and not self._backlog and self.is_open
+
+    @property
+    def is_busy(self) -> bool:
+        return self._holding is not None or (self._conversation is not None and self._conversation.is_busy)
+
+    def write_frames(self, frames: bytes) -> None:
+        """Whole frames, one or many. A connection that is closing or closed takes none."""
+        if self.is_open:
+            self._write(frames)
+
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        if self.is_open:
+            self._backlog.extend(filter(None, pieces))
+            self._backlog_bytes += sum(map(len, pieces))
+            self._send_soon()
+
+    @property
+    def buffered_bytes(self) -> int:
+        return super().buffered_bytes + self._backlog_bytes
+
+    def hold(self, work: Coroutine[None, None, None]) -> None:
+        assert self._holding is None, "no message is taken meanwhile"
+        self._holding = self.state.run(self._hold(work))
+
+    async def _hold(self, work: Coroutine[None, None, None]) -> None:
+        await self._guarded(work)
+        self._holding = None
+        self._read_on()
+
+    def end(self, code: int, reason: str) -> None:
+        """Send the close frame after all that was written, and cut the connection when that takes too long."""
+        if not self.is_open:
+            return
+        self._library.send_close(code, reason)
+        self._write_of_library()
+        self._end_conversation()
+        # The client's own close frame is to be read.
+        self.loop.call_soon(self._read_on)
+        self._cut_at = self.loop.time() + (LEAVING_CLOSE_TIMEOUT_S if self.is_leaving else CLOSE_TIMEOUT_S)
+
+    # What the server calls.
+
+    def close_if_overdue(self) -> None:
+        super().close_if_overdue()
+        now_s = self.loop.time()
+        if self._cut_at is not None:
+            if now_s >= self._cut_at:
+                self.transport.abort()
+        elif self._is_paused:
+            self._heard_at = now_s  # It may have said more than was read.
+        elif self._pinged_at is not None:
+            if now_s - self._pinged_at >= PONG_TIMEOUT_S:
+                self.end(INTERNAL_ERROR, f"no answer to a ping within {PONG_TIMEOUT_S:g} s")
+        elif self.is_open and now_s - self._heard_at >= PING_INTERVAL_S:
+            self._library.send_ping(b"")
+            self._write_of_library()
+            self._pinged_at = now_s
+
+    def leave(self) -> None:
+        self.is_leaving = True
+        if self._conversation is not None:
+            self._conversation.leave()
+
+    def close_if_quiet(self) -> None:
+        if not self.is_leaving:
+            self.leave()  # It came while the server was leaving already.
+        # A client that does not read its answers is not waited for.
+        has_asked = self.writable.is_set() and self._is_paused
+        if not has_asked and not self.is_busy:
+            self.end(GOING_AWAY, "the node is shutting down")
+
+    def close_soon(self) -> None:
+        if not self.is_open:
+            self.transport.abort()
+        self.end(GOING_AWAY, "the node is shutting down")
+        self.transport.close()

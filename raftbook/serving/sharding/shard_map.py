@@ -1,0 +1,307 @@
+"""Which shard has which instrument, and so where a command goes.
+
+A command goes to the shard of its symbol. Those that name no symbol:
+
+| command | goes to |
+|---|---|
+| `cancel`, `replace` with `symbol` or `shard` | that shard |
+| `cancel`, `replace` without either | the shard that alone has such an order of the account; it has to be found |
+| `cancel_all` without a symbol, `tick`, the status of accounts, `cancel_after` | every shard, each at its own moment |
+| keys, nodes, feature level, assets, transfers, credit | nowhere: each shard has its own |
+
+Pure.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
+
+from msgspec import Meta, Struct
+
+from raftbook.basics.near_names import nearest
+from raftbook.client.arguments import ID_FIELDS, named_order_ids
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.formats.json import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
+from raftbook.formats.json.fields import expected_of
+from raftbook.formats.json.views import refused_report
+from raftbook.vocabulary.commands import TABLE, Route
+from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN
+
+SHARD_NAME_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,23}", re.ASCII)
+"""Short, and without a colon: it stands before the origin of a report, and that before ids in cursors."""
+
+VENUE: Final = "the venue"
+"""The name of an instance's one upstream. It is no shard, so its reports and problems are passed on as they are."""
+
+NAMING_AN_ORDER: Final = tuple(row.op for row in TABLE if row.route is Route.ORDER)
+OF_EVERY_SHARD: Final = tuple(row.op for row in TABLE if row.route is Route.ALL)
+OF_ONE_CLUSTER: Final = tuple(row.op for row in TABLE if row.route is Route.CLUSTER)
+
+
+Name = Annotated[
+    str,
+    Meta(
+        pattern=rf"^(?:{SHARD_NAME_PATTERN.pattern})\Z",
+        description="1 to 24 of a-z 0-9 -, starting with a letter or digit",
+        examples=["shard-1"],
+    ),
+]
+
+
+class Shard(Struct, frozen=True):
+    """`nodes` are the URLs of its nodes; the others of its cluster are learned from them. `ca_file` is for https."""
+
+    name: Name
+    nodes: Annotated[
+        tuple[Annotated[str, Meta(max_length=256)], ...],
+        Meta(min_length=1, description="a list of at least one URL", examples=[["http://127.0.0.1:8101"]]),
+    ]
+    symbols: Annotated[
+        tuple[Annotated[str, Meta(pattern=rf"^(?:{SYMBOL_PATTERN.pattern})\Z")], ...],
+        Meta(
+            min_length=1,
+            description="a list of at least one symbol, each 1 to 24 of A-Z a-z 0-9 . _ -",
+            examples=[["ACME"]],
+        ),
+    ]
+    ca_file: Annotated[str | None, Meta(description="a path", examples=["certs/ca.pem"])] = None
+
+
+class OrderName(NamedTuple):
+    """An account's order, by its order id or its client order id. Unique in a shard; two shards may each have one.
+
+    `account` is None only where somebody asks for an order id, whoever has it.
+    """
+
+    account: str | None
+    name: int | str
+
+    def __str__(self) -> str:
+        return f"order {self.name}" if self.account is None else f"order {self.name} of {self.account}"
+
+
+class Routed(NamedTuple):
+    """A command as its shard gets it, without the gateway's own fields.
+
+    `shards` is empty where the one that has `order` must be found first. `new_orders` are those that it enters.
+    """
+
+    document: dict[str, object]
+    shards: tuple[str, ...]
+    order: OrderName | None = None
+    new_orders: tuple[OrderName, ...] = ()
+
+
+class ShardMap:
+    """The shards, in the order of the file. Every look-up is O(1)."""
+
+    def __init__(self, name: str, shards: Iterable[Shard]) -> None:
+        self.name = name
+        self.shards = tuple(shards)
+        self.names = tuple(shard.name for shard in self.shards)
+        self._by_symbol = {symbol: shard.name for shard in self.shards for symbol in shard.symbols}
+        assert len(self._by_symbol) == sum(len(shard.symbols) for shard in self.shards), "each symbol has one shard"
+
+    def shard_of(self, symbol: str) -> str:
+        """The name of the shard that has the symbol. Raises a 404 problem if none has it."""
+        shard = self._by_symbol.get(symbol)
+        if shard is not None:
+            return shard
+        near = nearest(symbol, self._by_symbol)
+        hint = (
+            f"did you mean {' or '.join(near)}?"
+            if near
+            else "to trade a new instrument, first add it to the shard map of the gateway"
+        )
+        detail = f"no shard has {symbol}; {hint}"
+        raise ProblemError(404, "unknown_symbol", detail, members={"near": near})
+
+    def checked_name(self, shard: str) -> str:
+        """`shard`, if it exists. Raises a 404 problem if not."""
+        if shard in self.names:
+            return shard
+        near = nearest(shard, self.names)
+        detail = f"there is no shard {shard[:40]!a}; the shards are {', '.join(self.names)}"
+        raise ProblemError(404, "unknown_shard", detail, members={"near": near})
+
+    def has_symbol(self, shard: str, symbol: str) -> bool:
+        return self._by_symbol.get(symbol) == shard
+
+    def route(self, fields: Mapping[str, object]) -> Routed:
+        """Where the command with these fields goes. Values may be Raw JSON.
+
+        This reads only what it needs. The shard checks the rest. Raises InvalidCommandError or ProblemError.
+        """
+        document = dict(fields)
+        op = document["op"] = value_of_field(document.get("op"))
+        if op not in OPERATIONS:
+            raise InvalidCommandError(f"op: must be one of {', '.join(OPERATIONS)}", "op")
+        if op in OF_ONE_CLUSTER:
+            detail = "each shard is a cluster with its own keys, nodes and balances; manage them at a node of the shard"
+            raise ProblemError(403, "not_across_shards", detail)
+        names_an_order = op in NAMING_AN_ORDER
+        symbol = _text(document, "symbol")
+        shard = None
+        if names_an_order or op in OF_EVERY_SHARD:
+            shard = _text(document, "shard")
+            document.pop("shard", None)
+        order = _order_name(document) if names_an_order else None
+        if symbol is not None:
+            if not SYMBOL_PATTERN.fullmatch(symbol):
+                raise InvalidCommandError(f"symbol: expected {expected_of('symbol')}", "symbol")
+            place = self.shard_of(symbol)
+            if shard is not None and shard != place:
+                raise InvalidCommandError(f"shard: {symbol} is in {place}; leave one of them out", "shard")
+            return Routed(document, (place,), order, _new_orders(document, ID_FIELDS[op]) if op in ID_FIELDS else ())
+        if shard is not None:
+            return Routed(document, (self.checked_name(shard),), order)
+        if op in OF_EVERY_SHARD:
+            return Routed(document, self.names)
+        if not names_an_order:
+            raise InvalidCommandError(f"symbol: missing; expected {expected_of('symbol')}", "symbol")
+        if order is None:
+            detail = "neither is given; give exactly one of them"
+            raise InvalidCommandError(f"order_id, client_order_id: {detail}", "client_order_id")
+        # These become part of a URL when the shards are asked for the order.
+        for name, value, pattern in (
+            ("account", order.account, IDENTIFIER_PATTERN),
+            ("client_order_id", order.name, CLIENT_ORDER_ID_PATTERN),
+        ):
+            if isinstance(value, str) and not pattern.fullmatch(value):
+                raise InvalidCommandError(f"{name}: expected {expected_of(name)}", name)
+        return Routed(document, (), order)
+
+
+def _new_orders(document: dict[str, object], id_field: str) -> tuple[OrderName, ...]:
+    """The orders of a `new` or `new_list`, as far as it names them."""
+    account = _text(document, "account") or DEFAULT_ACCOUNT
+    _text(document, id_field)
+    return tuple(OrderName(account, name) for name in named_order_ids([document]))
+
+
+def _order_name(document: dict[str, object]) -> OrderName | None:
+    account = _text(document, "account") or DEFAULT_ACCOUNT
+    client_order_id = _text(document, "client_order_id")
+    if client_order_id is not None:
+        return OrderName(account, client_order_id)
+    order_id = value_of_field(document.get("order_id"))
+    if order_id is None:
+        return None
+    if type(order_id) is not int or not 1 <= order_id <= MAX_INTEGER:
+        raise InvalidCommandError(f"order_id: expected {expected_of('order_id')}", "order_id")
+    return OrderName(account, order_id)
+
+
+def _text(document: dict[str, object], name: str) -> str | None:
+    """The text of a field, or None. Afterwards, `document` has the text instead of Raw JSON."""
+    value = value_of_field(document.get(name))
+    if value is None:
+        document.pop(name, None)
+        return None
+    if not isinstance(value, str):
+        raise InvalidCommandError(f"{name}: expected a string", name)
+    document[name] = value
+    return value
+
+
+Element: TypeAlias = Routed | InvalidCommandError | ProblemError
+"""A command with its shards found, or why it goes nowhere."""
+ShardReport: TypeAlias = Mapping[str, Any]
+Outcome: TypeAlias = Sequence[ShardReport] | RaftbookError
+"""Of one shard: its reports in order; or why it took nothing, or, as OutcomeUnknownError, what is known of each."""
+
+
+def split(elements: Sequence[Element]) -> dict[str, list[dict[str, object]]]:
+    """Shard -> the documents of its commands, in order. O(elements)."""
+    documents: dict[str, list[dict[str, object]]] = {}
+    for element in elements:
+        if isinstance(element, Routed):
+            for shard in element.shards:
+                documents.setdefault(shard, []).append(element.document)
+    return documents
+
+
+def join(elements: Sequence[Element], outcomes: Mapping[str, Outcome]) -> list[Json]:
+    """The reports of all `elements`, in order; `outcomes` has every shard that `split` named.
+
+    A command of a shard that took nothing has a report that says so. Raises:
+        OutcomeUnknownError: of some commands nobody can say whether their shard took them; it has what is known.
+        RaftbookError: that of a shard which took nothing, where nothing else was to be done.
+    """
+    documents = split(elements)
+    if len(outcomes) == 1 and sum(map(len, documents.values())) == len(elements):
+        (outcome,) = outcomes.values()
+        if isinstance(outcome, RaftbookError) and not isinstance(outcome, OutcomeUnknownError):
+            raise outcome
+    of_shard = {shard: iter(_reports(shard, outcomes[shard], len(given))) for shard, given in documents.items()}
+    joined: list[Json | None] = []
+    for element in elements:
+        if not isinstance(element, Routed):
+            joined.append(refused_report(element))
+            continue
+        told = [next(of_shard[shard]) for shard in element.shards]
+        known = [report for report in told if report is not None]
+        joined.append(None if len(known) < len(told) else known[0] if len(known) == 1 else _of_all_shards(known))
+    if None not in joined:
+        return cast("list[Json]", joined)
+    unknown = [place for place, report in enumerate(joined) if report is None]
+    causes = [f"{shard}: {outcome}" for shard, outcome in outcomes.items() if isinstance(outcome, OutcomeUnknownError)]
+    routed = [element for place in unknown if isinstance(element := elements[place], Routed)]
+    orders = [order for element in routed for order in (element.order, *element.new_orders)]
+    raise OutcomeUnknownError(
+        f"{len(unknown)} of {len(elements)} commands have no definite answer ({'; '.join(causes)})",
+        positions=unknown,
+        client_order_ids=[order.name for order in orders if order is not None and isinstance(order.name, str)],
+        reports=joined,
+    )
+
+
+def qualified(shard: str, report: ShardReport) -> Json:
+    """A shard's report as the gateway tells it: with `shard`, whose name also begins the `origin`: each has an n1."""
+    if shard == VENUE:
+        return dict(report)
+    told = {**report, "shard": shard}
+    origin, sequence = report.get("origin"), report.get("origin_sequence")
+    if origin is not None:
+        told["origin"] = qualified_origin = f"{shard}:{origin}"
+        if "next" in report:
+            told["next"] = f"/v1/submissions/{qualified_origin}/{sequence}"
+    return told
+
+
+def _reports(shard: str, outcome: Outcome, count: int) -> list[Json | None]:
+    """The reports of one shard, with None for each command whose result is unknown."""
+    if isinstance(outcome, OutcomeUnknownError):
+        known = outcome.reports or [None] * count
+        return [None if report is None else qualified(shard, report) for report in known]
+    if isinstance(outcome, RaftbookError):
+        refusal = outcome if isinstance(outcome, ProblemError) else ProblemError(503, outcome.code, str(outcome))
+        return [qualified(shard, refused_report(refusal)) for _ in range(count)]
+    return [qualified(shard, report) for report in outcome]
+
+
+def _of_all_shards(reports: Sequence[dict[str, Any]]) -> Json:
+    """Accepted where all shards did, rejected where one did not, pending while one is; each shard's stands within.
+
+    It has no place in any one log, so no log index and no origin; `reason`, `detail` and `next` are of the first shard
+    that has one.
+    """
+    statuses = [report["status"] for report in reports]
+    status = next((status for status in ("pending", "rejected") if status in statuses), "accepted")
+    joined: Json = {
+        "status": status,
+        "origin": None,
+        "origin_sequence": None,
+        "log_index": None,
+        "order": None,
+        "events": [event for report in reports for event in report["events"]],
+    }
+    for name in ("reason", "detail", "next"):
+        value = next((report[name] for report in reports if report.get(name) is not None), None)
+        if value is not None:
+            joined[name] = value
+    if all("warning" in report for report in reports):  # An account may be known in only one shard.
+        joined["warning"] = reports[0]["warning"]
+    return {**joined, "shards": list(reports)}

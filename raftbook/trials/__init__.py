@@ -1,0 +1,1 @@
+"""Clusters under faults: simulated ones, and real processes."""

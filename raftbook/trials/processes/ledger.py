@@ -1,0 +1,135 @@
+"""What traders sent, where they sent it, and what they were told. log_check.py compares it with the logs."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from raftbook.serving.doors.fix.protocol.codec import Outgoing
+from raftbook.vocabulary.commands import Command
+
+Report = Mapping[str, Any]
+
+
+class Answer(NamedTuple):
+    """The parts of a definite answer that the check needs. A door leaves out what it does not tell.
+
+    `submission` is (origin, sequence). `fingerprint` is a hash of the whole report.
+    """
+
+    is_accepted: bool
+    order_id: int | None
+    filled_quantity: str | None
+    submission: tuple[str, int] | None = None
+    log_index: int | None = None
+    fingerprint: int | None = None
+
+
+@dataclass(slots=True)
+class Attempt:
+    """One sending of one command. Times are in seconds, monotonic.
+
+    Without a `node_id`, the client library chose the node, and may have sent copies with the same `not_after`.
+    `outcome` is "refused" if the node took nothing, and "unknown" if the answer was lost or pending.
+    """
+
+    node_id: str | None
+    sent_at: float
+    answered_at: float = 0.0
+    outcome: Literal["definite", "refused", "unknown"] = "unknown"
+    answer: Answer | None = None
+    report: Report | None = None
+
+
+@dataclass(slots=True)
+class Record:
+    """One command of a trader, and its attempts in their order."""
+
+    command: Command
+    attempts: list[Attempt] = field(default_factory=list)
+
+    @property
+    def is_settled(self) -> bool:
+        return any(attempt.answer is not None for attempt in self.attempts)
+
+
+class Ledger:
+    """The records of all traders of one cluster.
+
+    `keeps` bounds the memory: only the "answers", or also the whole "reports". `unknown_field` is a field of orders
+    that some nodes do not tell, because they run an earlier release.
+    """
+
+    def __init__(self, keeps: Literal["answers", "reports"] = "answers", *, unknown_field: str | None = None) -> None:
+        self._keeps = keeps
+        self._unknown_field = unknown_field
+        self.records: list[Record] = []
+        self.commands = 0
+        self.trades = 0
+        self.resubmitted = 0
+        self.outcomes: Counter[str] = Counter()
+        self.barriers: int | None = None
+        """How many linearizable reads were tried, if somebody counts them. Each puts at most one tick into the log."""
+        self.last_index = 0
+        """The highest log index that a trader was told."""
+        self.growth_times: list[float] = []
+        """When `last_index` grew. Traders see commits in this way."""
+        self.fix_reports: dict[str, list[Outgoing]] = {}
+        """What the FIX trading session of each account has received."""
+
+    def add(self, commands: Iterable[Command]) -> list[Record]:
+        records = [Record(command) for command in commands]
+        self.commands += len(records)
+        self.records += records
+        return records
+
+    def attempt(self, record: Record, node_id: str | None) -> Attempt:
+        """The command of `record` is sent now."""
+        self.resubmitted += bool(record.attempts)
+        record.attempts.append(Attempt(node_id, time.monotonic()))
+        return record.attempts[-1]
+
+    def reported(self, attempt: Attempt, report: Report) -> None:
+        """A report has come, which may be pending."""
+        is_pending = report["status"] == "pending"
+        attempt.report = report if is_pending or self._keeps == "reports" else None
+        if not is_pending:
+            self.trades += sum(event["event"] == "trade" for event in report["events"])
+            self.answered(attempt, self.answer_of(report))
+
+    def answered(self, attempt: Attempt, answer: Answer) -> None:
+        attempt.outcome, attempt.answer, attempt.answered_at = "definite", answer, time.monotonic()
+        self.outcomes["accepted" if answer.is_accepted else "rejected"] += 1
+        if answer.log_index is not None and answer.log_index > self.last_index:
+            self.last_index = answer.log_index
+            self.growth_times.append(attempt.answered_at)
+
+    def answer_of(self, report: Report) -> Answer:
+        """The first order of a list stands for it."""
+        order = report.get("order") or next(iter(report.get("orders", ())), None) or {}
+        whole = report if self._unknown_field is None else _without(self._unknown_field, report)
+        return Answer(
+            report["status"] == "accepted",
+            order.get("order_id"),
+            order.get("filled_quantity"),
+            (report["origin"], report["origin_sequence"]),
+            report["log_index"],
+            hash(msgspec.json.encode(whole, order="sorted")),
+        )
+
+    def longest_gap_s(self, start: float, end: float) -> float:
+        """The longest time between two successive commits, if it overlaps the time from `start` to `end`."""
+        gaps = (after - before for before, after in pairwise(self.growth_times) if before < end and after > start)
+        return max(gaps, default=0.0)
+
+
+def _without(name: str, value: object) -> object:
+    if isinstance(value, Mapping):
+        return {key: _without(name, inner) for key, inner in value.items() if key != name}
+    return [_without(name, inner) for inner in value] if isinstance(value, list) else value

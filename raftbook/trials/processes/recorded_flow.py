@@ -1,0 +1,37 @@
+"""Order flow from a file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import chain, count
+from pathlib import Path
+
+from raftbook.errors import ConfigError, InvalidCommandError
+from raftbook.formats.json import KeptConditions
+from raftbook.formats.order_files import OrderFileReader
+from raftbook.formats.order_files.streams import command_of, read_batches
+from raftbook.vocabulary.commands import Command
+
+
+def read_commands(path: Path, *, symbol: str, account: str, tell: Callable[[str], None]) -> list[Command]:
+    """All commands of a file. `symbol` and `account` are for commands that name none.
+
+    `tell` gets a sentence about what was skipped. Raises ConfigError.
+    """
+    reader = OrderFileReader({"symbol": symbol, "account": account})
+    numbers = count(1)
+    place = str(path)
+    commands = []
+    try:
+        with path.open("rb") as stream:
+            for line in chain.from_iterable(read_batches(stream, reader)):
+                place = f"{path}, line {line.number}"
+                commands.append(command_of(line, lambda: f"order-{next(numbers)}", KeptConditions()))
+            place = str(path)
+    except OSError as error:
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+    except InvalidCommandError as error:
+        raise ConfigError(f"{place}: {error}") from error
+    for note in reader.notes:
+        tell(f"{path}, {note}")
+    return commands

@@ -1,0 +1,105 @@
+"""Traders submit order flow through a door, and repeat each command until it has a definite answer."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import math
+import random
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from raftbook.errors import OutcomeUnknownError
+from raftbook.trials.processes.doors import Door
+from raftbook.trials.processes.ledger import Record
+from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
+from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
+
+BATCH: Final = 100
+RETRY_PAUSE_S: Final = 0.05
+CATCH_UP_S: Final = 1.0
+"""After a pause, a trader makes up for at most this much time. Otherwise a suspension would end in a flood."""
+LIFETIME_NS: Final = 5 * 10**9
+"""Of an order whose trader sets it: the default of the nodes."""
+
+
+@dataclass(eq=False)
+class Trader:
+    """Submits `flow` batch by batch, in order, at `node_id` as long as that node answers.
+
+    When it does not, everything unanswered goes to the next node under the same client order ids. A trader that
+    `wanders` goes there after each batch. It raises OutcomeUnknownError if a batch takes longer than `patience_s`.
+    """
+
+    door: Door
+    node_id: str
+    flow: Iterator[Command]
+    commands_per_s: float
+    batch: int = BATCH
+    wanders: bool = False
+    patience_s: float = math.inf
+    home: str = field(init=False)
+    _between_batches: asyncio.Lock = field(init=False, default_factory=asyncio.Lock)
+
+    def __post_init__(self) -> None:
+        self.home = self.node_id
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Submits until `stop` is set or the flow ends. Returns when every command has an answer."""
+        due_at = time.monotonic()
+        while not stop.is_set() and (batch := list(itertools.islice(self.flow, self.batch))):
+            async with self._between_batches:
+                await self._deliver(self.door.ledger.add(batch))
+            now = time.monotonic()
+            due_at = max(due_at + len(batch) / self.commands_per_s, now - CATCH_UP_S)
+            await asyncio.sleep(max(0.0, due_at - now))
+
+    async def leave(self, node_id: str) -> None:
+        """Moves to another node between two batches, so that nothing is unanswered when `node_id` stops."""
+        async with self._between_batches:
+            if self.node_id == node_id:
+                self._move_on()
+
+    async def _deliver(self, records: list[Record]) -> None:
+        deadline = time.monotonic() + self.patience_s
+        while True:
+            await self.door.send(self.node_id, records)
+            records = [record for record in records if not record.is_settled]
+            if records or self.wanders:
+                self._move_on()
+            if not records:
+                return
+            if time.monotonic() > deadline:
+                command, last = records[0].command, records[0].attempts[-3:]
+                raise OutcomeUnknownError(f"no definite answer in {self.patience_s:g} s to {command}; it ends: {last}")
+            await asyncio.sleep(RETRY_PAUSE_S)
+
+    def _move_on(self) -> None:
+        nodes = self.door.cluster.node_ids
+        self.node_id = nodes[(nodes.index(self.node_id) + 1) % len(nodes) if self.node_id in nodes else 0]
+
+
+def plain_orders(symbol: str, account: str, seed: object, *, sets_not_after: bool = False) -> Iterator[Command]:
+    """Endless flow that every door takes: limit orders around 100.00 that often trade, and cancels of some of them.
+
+    With `sets_not_after`, all attempts of an order end at the same time, so a refusal is final.
+    """
+    draw = random.Random(f"{seed}/{account}")  # noqa: S311 (repeatable numbers are wanted)
+    resting: list[str] = []
+    for number in itertools.count(1):
+        kind, name = draw.random(), f"{account}-{number}"
+        if kind < 0.35 and resting:
+            yield CancelOrder(account, None, resting.pop(draw.randrange(len(resting))))
+            continue
+        time_in_force = draw.choice((TimeInForce.IOC, TimeInForce.FOK)) if kind > 0.9 else TimeInForce.GTC
+        if time_in_force is TimeInForce.GTC:
+            resting.append(name)
+        side = draw.choice((Side.BUY, Side.SELL))
+        price = Number(10_000 + 25 * draw.randint(-8, 8), 2).in_lowest_terms()  # As the FIX door logs it.
+        quantity = Number(draw.randint(1, 20), 0)
+        order = NewOrder(
+            symbol, account, name, side, OrderType.LIMIT, time_in_force, price, quantity, 0.8 < kind <= 0.9
+        )
+        yield order._replace(not_after=time.time_ns() + LIFETIME_NS) if sets_not_after else order

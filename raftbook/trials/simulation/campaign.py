@@ -1,0 +1,86 @@
+"""Runs many seeds in several processes, and adds up what happened."""
+
+from __future__ import annotations
+
+import gc
+import traceback
+from collections.abc import Callable, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import nullcontext
+from dataclasses import dataclass, field, fields
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from raftbook.basics.child_processes import spawning
+from raftbook.trials.simulation.life import Figures, Life, Outcome, live
+
+SEEDS_AT_ONCE = 5
+"""A process gets so many at a time. That keeps its overhead low, and still shows progress often."""
+
+
+class Violation(NamedTuple):
+    """A life that broke a promise: what went wrong first, in one line and in full."""
+
+    seed: int
+    summary: str
+    detail: str
+
+
+@dataclass(slots=True, kw_only=True)
+class Summary(Figures):
+    """Lives added up."""
+
+    lives: int = 0
+    recoveries_s: list[float] = field(default_factory=list)
+    convergences_s: list[float] = field(default_factory=list)
+    violations: list[Violation] = field(default_factory=list)
+
+    def add(self, outcome: Outcome | Violation) -> None:
+        self.lives += 1
+        if isinstance(outcome, Violation):
+            self.violations.append(outcome)
+            return
+        for figure in fields(Figures):
+            setattr(self, figure.name, getattr(self, figure.name) + getattr(outcome, figure.name))
+        self.recoveries_s.append(outcome.recovery_s)
+        self.convergences_s.append(outcome.convergence_s)
+
+
+def live_or_tell(seed: int, steps: int, member_count: int | None, life: Life = live) -> Outcome | Violation:
+    """Like `life`, but returns a broken promise, or a bug of the simulator, instead of raising it."""
+    # The objects of a life refer to each other, so none can be freed before its end.
+    gc.disable()
+    try:
+        return life(seed, steps=steps, member_count=member_count)
+    except Exception as error:  # noqa: BLE001 (whatever it is, it is what a campaign looks for)
+        first_line = str(error).partition("\n")[0]
+        place = traceback.extract_tb(error.__traceback__)[-1]
+        where = f"{Path(place.filename).name}:{place.lineno} {place.name}"
+        return Violation(seed, f"{type(error).__name__}: {first_line} ({where})", str(error))
+    finally:
+        gc.enable()
+        gc.collect()
+
+
+def run_campaign(
+    seeds: Sequence[int],
+    *,
+    steps: int,
+    member_count: int | None,
+    processes: int,
+    life: Life = live,
+    on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
+) -> Summary:
+    """Live all `seeds`, on `processes` processes at once; `on_life` is called after each, in their order."""
+    summary = Summary()
+    run = partial(live_or_tell, steps=steps, member_count=member_count, life=life)
+    # Spawned, since a fork would share the caller's threads and open files.
+    with (
+        spawning() as context,
+        ProcessPoolExecutor(processes, mp_context=context) if processes > 1 else nullcontext() as pool,
+    ):
+        for outcome in map(run, seeds) if pool is None else pool.map(run, seeds, chunksize=SEEDS_AT_ONCE):
+            summary.add(outcome)
+            on_life(outcome)
+    return summary

@@ -1,0 +1,296 @@
+"""FIX clients of a simulated cluster. They heartbeat, lose what they have not read, and change nodes.
+
+The checks: a number never has two meanings, each client gets its outbox once and in order, and each request has
+exactly one answer. A node takes no requests from a client that is far behind, and runs no mass cancel twice.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import count
+from typing import Final
+
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import BusyError, StorageFullError
+from raftbook.serving.doors.fix.protocol.codec import SOH, Message, Outgoing, Reader, framed, time_text
+from raftbook.serving.doors.fix.protocol.logged import LoggedSession
+from raftbook.serving.doors.fix.protocol.reports import messages_of
+from raftbook.serving.doors.fix.protocol.session import Now, Session
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.replay import require
+from raftbook.vocabulary.commands import NewOrder, SessionLogon, SessionStep
+from raftbook.vocabulary.types import SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
+
+FIRST_SEED_WITH_FIX: Final = 2_301
+"""Lower seeds are recorded, and FIX clients would change their lives."""
+FIRST_CROWDED_SEED: Final = 6_001
+"""From here on, every second life has small limits on reports, many idle sessions, bursts, and late readers."""
+CROWDED_ORDERS_KEPT: Final = 20
+IDLE_SESSIONS: Final = 60
+"""With these, an equal share is 32 reports."""
+BURST: Final = 40
+SOCKET_BYTES: Final = 2_000
+POLL_S: Final = 0.02
+PATIENCE_S: Final = 3.0
+_REPORTS: Final = ("8", "9", "r")
+_HEADER: Final = ("35", "49", "56", "34", "52", "43", "122")
+
+
+def is_crowded(seed: int) -> bool:
+    return seed >= FIRST_CROWDED_SEED and seed % 2 == 1
+
+
+class _Socket:
+    """A connection with its end in a node's process, and the Log (doors/fix/protocol/service.py) of that end."""
+
+    def __init__(
+        self, cluster: SimulatedCluster, node: SimulatedNode, ticket: int, meanings: dict[int, object]
+    ) -> None:
+        self.inbound, self.outbound = bytearray(), bytearray()
+        self.is_closed = False
+        self._unanswered = 0
+        """Requests that it has entered, less the reports that it has written."""
+        self.origin = node.member.origin
+        self._cluster, self._node, self._life, self._ticket, self._meanings = cluster, node, node.life, ticket, meanings
+        self._session = Session("X", 10.0, self._now())
+        self._logged: LoggedSession | None = None
+        node.later(POLL_S, self._poll)
+
+    @property
+    def is_gone(self) -> bool:
+        return self._session.is_closed or not self._node.is_running or self._node.life != self._life
+
+    @property
+    def exchange(self) -> Exchange:
+        return self._node.state.exchange
+
+    def may_ask(self, _outstanding: int, /) -> bool:
+        return True
+
+    def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
+        try:
+            first_sequence = self._node.enter_for_session(account, steps)
+        except (BusyError, StorageFullError):
+            return range(0)
+        self._unanswered += sum(request is not None for _, request in steps)
+        return range(first_sequence, first_sequence + len(steps))
+
+    def add_idle_sessions(self) -> None:
+        for account in (f"idle-{number}" for number in range(IDLE_SESSIONS)):
+            if self.exchange.sessions.find(account, None, SessionType.TRADING) is None:
+                self.enter(account, [(SessionLogon(account, None, SessionType.TRADING, 0, "gone.1", 0), None)])
+
+    def sweep_later(self) -> None:
+        terms = (Side.BUY, OrderType.LIMIT, TimeInForce.IOC, Number(100, 0), Number(10 * BURST, 0))
+        order = NewOrder("ACME", "sweeper", f"s{self._cluster.scheduler.time_ns}", *terms)
+
+        def sweep() -> None:
+            with suppress(BusyError, StorageFullError):
+                self._node.enter([order])
+
+        self._node.later(1.5, sweep)
+
+    def _now(self) -> Now:
+        return Now(self._node.clock(), self._cluster.scheduler.time_ns)
+
+    def _poll(self) -> None:
+        session, now = self._session, self._now()
+        session.receive(bytes(self.inbound))
+        self.inbound.clear()
+        if self._logged is not None:
+            self._logged.review(now)
+        data = session.poll(now, has_room=not is_crowded(self._cluster.seed) or len(self.outbound) < SOCKET_BYTES)
+        if self._logged is not None:
+            self._logged.flush()
+        self._check_meanings(data)
+        is_slowed = self._unanswered <= self._cluster.settings.closed_orders_kept
+        require(is_slowed, "a node takes the requests of a client that does not read")
+        self.outbound += data
+        if (logon := session.take_logon()) is not None:
+            self._logged = self._logged or LoggedSession(session, logon, self, self._ticket, 30.0)
+            self._logged.log_on(logon, now)
+        if self.is_closed or self._node.member.storage_full:
+            session.close("the connection was lost")
+        if not (session.is_closed and (self._logged is None or self._logged.is_done)):
+            self._node.later(POLL_S, self._poll)
+
+    def _check_meanings(self, data: bytes) -> None:
+        """Also of messages that the client never reads."""
+        for message in _messages(data):
+            first, meaning = message.whole(34), _report_in(message)
+            self._unanswered -= meaning is not None
+            for number in range(first, message.whole(36) if message.kind == "4" else first + 1):
+                require(self._meanings.setdefault(number, meaning) == meaning, f"MsgSeqNum {number} has two meanings")
+
+
+def _messages(data: bytes) -> list[Message]:
+    reader = Reader()
+    reader.feed(data)
+    return list(iter(reader.read, None))
+
+
+def _report_in(message: Message) -> Outgoing | None:
+    fields = [field + SOH for field in message.body.split(SOH)[:-1] if field.partition("=")[0] not in _HEADER]
+    return Outgoing(message.kind, "".join(fields)) if message.kind in _REPORTS else None
+
+
+class FixClient:
+    """It never resets its numbers. Like an engine, it ignores early messages, and asks for them again."""
+
+    def __init__(self, cluster: SimulatedCluster, account: str, session_type: SessionType) -> None:
+        self.reports: list[Outgoing] = []
+        self._cluster, self._account, self._type = cluster, account, session_type
+        self._random = random.Random(f"{cluster.seed}/{account}/{session_type.label}")  # noqa: S311 (repeatable)
+        self._tickets = count(1)
+        self._meanings: dict[int, object] = {}
+        self._requests: dict[int, tuple[str, int]] = {}
+        """Text and SendingTime, by MsgSeqNum."""
+        self._answers: Counter[str] = Counter()
+        self._next_outgoing = self._next_incoming = 1
+        self._socket: _Socket | None = None
+        self._mass_cancels: Counter[str] = Counter()
+        """Those that were executed."""
+        self._heard_at = self._sent_at = self._reads_at = 0.0
+        self._is_logged_on = self._has_asked = self._is_stopped = self._is_finished = False
+        cluster.scheduler.after(POLL_S, self._tick)
+
+    def stop(self) -> None:
+        """Sends no more requests, and keeps its connection."""
+        self._is_stopped = True
+
+    def _outbox(self) -> list[Outgoing]:
+        """The reports that are no longer kept are taken from those that the client has."""
+        exchange = max((node.state for node in self._cluster.members), key=lambda state: state.index).exchange
+        kept = exchange.sessions.find(self._account, None, self._type)
+        return [] if kept is None else self.reports[: kept.outbox.first - 1] + messages_of(kept, exchange.instruments)
+
+    def finish(self) -> None:
+        """In a healthy cluster: waits for the rest, checks all, and hangs up."""
+        for _ in range(20):
+            if self._answers.total() >= len(self._requests) and len(self.reports) >= len(self._outbox()):
+                break
+            self._cluster.run_for(0.5)
+        require(self.reports == self._outbox(), f"{self._account} has not got its outbox once and in order")
+        wanted = Counter(text.rpartition("|11=")[2] for text, _ in self._requests.values())
+        require(self._answers == wanted, f"not one answer each: {(self._answers - wanted) + (wanted - self._answers)}")
+        require(set(self._mass_cancels.values()) <= {1}, f"a mass cancel ran twice: {self._mass_cancels}")
+        self._is_finished = True
+        self._hang_up()
+
+    def _hang_up(self) -> None:
+        if self._socket is not None:
+            self._socket.is_closed = True
+        self._socket, self._is_logged_on, self._has_asked = None, False, False
+
+    def _tick(self) -> None:
+        if self._is_finished:
+            return
+        draw, socket, now = self._random, self._socket, self._cluster.scheduler.now
+        self._cluster.scheduler.after(draw.uniform(0.0, 0.1), self._tick)
+        if socket is None:
+            self._connect(draw.choice(list(self._cluster.nodes.values())))
+        elif socket.is_gone or now - self._heard_at > PATIENCE_S or (not self._is_stopped and draw.random() < 0.02):
+            self._hang_up()
+        elif now < self._reads_at:
+            self._heard_at = now
+        else:
+            for message in _messages(bytes(socket.outbound)):
+                self._heard_at = now
+                self._take(message)
+            socket.outbound.clear()
+            trades = self._type is SessionType.TRADING and not self._is_stopped
+            if self._is_logged_on and trades and self._wants_burst(socket):
+                self._burst(socket)
+            elif self._is_logged_on and trades and draw.random() < 0.2:
+                self._request()
+            elif self._is_logged_on and (now - self._sent_at > 1 or draw.random() < 0.02):
+                self._send("35=0" if self._is_stopped else "35=1|112=t")
+
+    def _connect(self, node: SimulatedNode) -> None:
+        if node.is_running and node.member.is_ready and node.state.exchange.feature_level >= SESSIONS_LEVEL:
+            self._socket = _Socket(self._cluster, node, next(self._tickets), self._meanings)
+            self._heard_at = self._cluster.scheduler.now
+            self._send(f"35=A|108=1|8013={self._random.choice('NNY')}")
+
+    def _request(self) -> None:
+        draw = self._random
+        earlier, quantity = draw.choice([*self._requests][-4:] or [0]), draw.randrange(12)
+        new = f"35=D|55=ACME|54={draw.choice('12')}|38={quantity}|40=2|44={draw.randint(99, 101)}|59=1"
+        others = (f"35=G|41=r{earlier}|38={quantity}", f"35=F|41=r{earlier}", "35=q|530=7")
+        self._ask(draw.choices((new, *others), (10, 5, 3, 1))[0])
+
+    def _wants_burst(self, socket: _Socket) -> bool:
+        has_rooms = is_crowded(self._cluster.seed) and socket.exchange.sessions.has_rooms
+        return has_rooms and self._answers.total() == len(self._requests) and self._random.random() < 0.1
+
+    def _burst(self, socket: _Socket) -> None:
+        """Idle sessions come. The client rests many orders, others take them at once, and it reads late."""
+        socket.add_idle_sessions()
+        for _ in range(BURST):
+            self._ask("35=D|55=ACME|54=2|38=1|40=2|44=100|59=1")
+        socket.sweep_later()
+        earlier = [number for number, (text, _) in self._requests.items() if text.startswith("35=q")]
+        if earlier:
+            self._ask("35=q|97=Y|530=7", self._requests[earlier[-1]][0].rpartition("|11=")[2])
+        self._reads_at = self._cluster.scheduler.now + self._random.choice((0.0, 1.0))
+
+    def _ask(self, text: str, name: str | None = None) -> None:
+        text += f"|11={name or f'r{self._next_outgoing}'}"
+        self._requests[self._next_outgoing] = text, self._cluster.scheduler.time_ns
+        self._send(text)
+
+    def _send(self, text: str, again_as: int | None = None) -> None:
+        assert self._socket is not None
+        number, scheduler = again_as or self._next_outgoing, self._cluster.scheduler
+        self._next_outgoing += again_as is None
+        self._sent_at = scheduler.now
+        target = "X" if self._type is SessionType.TRADING else "X-DC"
+        text += f"|49={self._account}|56={target}|34={number}|52={time_text(scheduler.time_ns)}|"
+        self._socket.inbound += framed(text.replace("|", SOH))
+
+    def _take(self, message: Message) -> None:
+        number, kind = message.whole(34), message.kind
+        require(kind not in ("3", "5", "j"), f"{self._account} is refused: {message.body}")
+        require(number >= self._next_incoming or message.flag(43), f"MsgSeqNum too low: {message.body}")
+        self._is_logged_on |= kind == "A"
+        if kind == "2":
+            for missing in range(message.whole(7), self._next_outgoing):
+                text, sent_ns = self._requests.get(missing, (f"35=4|123=Y|36={missing + 1}", 0))
+                self._send(f"{text}|43=Y|122={time_text(sent_ns)}", missing)
+        if number > self._next_incoming and not self._has_asked:
+            self._has_asked = True
+            self._send(f"35=2|7={self._next_incoming}|16=0")
+        elif number == self._next_incoming:
+            self._next_incoming = message.whole(36) if kind == "4" else number + 1
+            if (report := _report_in(message)) is not None:
+                self.reports.append(report)
+                if kind == "r" and message.text(531) != "0":
+                    self._mass_cancels[message.text(11)] += 1
+                is_answer = kind != "8" or message.has(41) or message.text(150) in "08I"
+                if is_answer and self._type is SessionType.TRADING:
+                    self._answers[message.text(11)] += 1
+
+
+def fix_clients(cluster: SimulatedCluster) -> list[FixClient]:
+    if cluster.seed < FIRST_SEED_WITH_FIX:
+        return []
+    return [FixClient(cluster, "fix", session_type) for session_type in SessionType]
+
+
+def finish(cluster: SimulatedCluster, clients: list[FixClient]) -> None:
+    """Checks the clients. Then no connection may be left in the log."""
+    for client in clients:
+        client.finish()
+
+    def is_at_rest() -> bool:
+        sessions = [one for node in cluster.members for one in node.state.exchange.sessions.by_id.values()]
+        is_busy = any(one.connected_at for one in sessions) or any(node.has_work_left for node in cluster.members)
+        return not is_busy and cluster.is_healthy
+
+    if clients:
+        cluster.run_for(2 * POLL_S)
+        cluster.wait(is_at_rest)

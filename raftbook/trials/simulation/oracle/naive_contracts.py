@@ -1,0 +1,107 @@
+"""The naive engine's contracts: what orders cost, what trades move, and what holders are paid."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from raftbook.trials.simulation.oracle.naive_records import LARGEST, NaiveOrder, in_units
+from raftbook.vocabulary.records import Instrument, PositionRecord
+from raftbook.vocabulary.types import Number, Reason
+
+WHOLE_FEE: Final = 1_000_000
+"""A fee of a hundred percent."""
+
+
+def highest_fee(order: NaiveOrder, amount: int) -> int:
+    return amount * max(0, *order.fees or (0,)) // WHOLE_FEE
+
+
+def width_of(instrument: Instrument) -> int:
+    assert instrument.cap_price is not None
+    return instrument.cap_price - instrument.floor
+
+
+def _capped(amount: int) -> int:
+    return max(-LARGEST, min(amount, LARGEST))
+
+
+def _of_one_side(orders: list[NaiveOrder], *, buys: bool) -> list[list[NaiveOrder]]:
+    """Each order alone, or with the other of its pair."""
+    groups: dict[tuple[int, bool], list[NaiveOrder]] = {}
+    for order in orders:
+        if order.buys == buys:
+            groups.setdefault((order.list_id or order.order_id, order.is_entry), []).append(order)
+    return list(groups.values())
+
+
+@dataclass(slots=True, eq=False)
+class NaiveContract:
+    """Amounts are in units of the quote asset, which has `decimals`. Prices count from the floor.
+
+    `positions` and `paid` have the accounts as they first traded.
+    """
+
+    instrument: Instrument
+    decimals: int
+    positions: dict[str, int] = field(default_factory=dict)
+    paid: dict[str, int] = field(default_factory=dict)
+    settled_at: int | None = None
+
+    def stake(self, price: int, quantity: int, *, buys: bool) -> int:
+        instrument = self.instrument
+        amount = (price if buys else width_of(instrument) - price) * quantity
+        decimals = instrument.price_decimals + instrument.quantity_decimals
+        return in_units(Number(amount, decimals), self.decimals, Reason.INVALID_INSTRUMENT)
+
+    def smaller_stake(self, price: int, quantity: int) -> int:
+        return min(self.stake(price, quantity, buys=True), self.stake(price, quantity, buys=False))
+
+    def _width_times(self, quantity: int) -> int:
+        return self.stake(0, quantity, buys=False)
+
+    def _cost(self, order: NaiveOrder) -> int:
+        price, leaves = order.price, order.leaves_quantity
+        if price is None:
+            return self._width_times(leaves)
+        return self.stake(price, leaves, buys=order.buys) + highest_fee(order, self.smaller_stake(price, leaves))
+
+    def hold(self, account: str, orders: list[NaiveOrder]) -> int:
+        """`orders` are all live orders of the account in this contract."""
+        position = self.positions.get(account, 0)
+        buys, sells = (
+            sum(max(map(self._cost, group)) for group in _of_one_side(orders, buys=buys)) for buys in (True, False)
+        )
+        return max(buys - self._width_times(max(0, -position)), sells - self._width_times(max(0, position)), 0)
+
+    def position_fits(self, account: str, orders: list[NaiveOrder]) -> bool:
+        position = self.positions.get(account, 0)
+        buys, sells = (
+            sum(max(order.leaves_quantity for order in group) for group in _of_one_side(orders, buys=buys))
+            for buys in (True, False)
+        )
+        return position + buys <= LARGEST and position - sells >= -LARGEST
+
+    def closed_by(self, order: NaiveOrder, quantity: int) -> int:
+        """How much of its account's position a trade of the order would close."""
+        position = self.positions.get(order.command.account, 0)
+        return min(quantity, max(0, -position if order.buys else position))
+
+    def trade(self, order: NaiveOrder, price: int, quantity: int, fee: int) -> int:
+        """One side of a trade. Returns what its account pays, less what it gets back."""
+        account, direction = order.command.account, 1 if order.buys else -1
+        position = self.positions.get(account, 0)
+        closed = self.closed_by(order, quantity)
+        pays = self.stake(price, quantity, buys=order.buys) + fee - self._width_times(closed)
+        self.positions[account] = position + direction * quantity
+        self.paid[account] = _capped(self.paid.get(account, 0) + pays)
+        return pays
+
+    def told_position(self, account: str, last_price: int | None) -> PositionRecord:
+        price = last_price if self.settled_at is None else self.settled_at
+        assert price is not None
+        position, paid = self.positions[account], self.paid[account]
+        value = self.stake(price, abs(position), buys=position > 0)
+        amounts = (Number(amount, self.decimals) for amount in (paid, value, _capped(value - paid)))
+        quantity = Number(position, self.instrument.quantity_decimals)
+        return PositionRecord(account, self.instrument.symbol, quantity, *amounts)

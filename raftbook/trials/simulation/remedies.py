@@ -1,0 +1,387 @@
+"""Checks that the simulator finds faults: one remedy at a time is switched off, and some seed must then show the fault.
+
+To switch a remedy off, a faulty function takes its place in the objects that production uses. DESIGN.md in this folder
+has the table of all remedies, and `raftbook simulate --remedies` creates it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager, nullcontext, suppress
+from types import SimpleNamespace
+from typing import Any, Final, NamedTuple
+
+from raftbook.basics.child_processes import spawning
+from raftbook.cluster.member import cluster_identity, member, storage_folder
+from raftbook.cluster.member.clocks import Clocks
+from raftbook.cluster.member.gossip import Gossip
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.elections import Standing
+from raftbook.cluster.replication.guard import Comparison, Mismatch, Verified
+from raftbook.cluster.replication.journal import Journal, ListedVoters
+from raftbook.cluster.replication.membership import Follower, Step, Voters, encode_voters
+from raftbook.cluster.replication.network.messages import AppendReply
+from raftbook.cluster.replication.outbox import Outbox
+from raftbook.cluster.replication.raft_core import RaftCore
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.cluster.replication.replicator import Replicator
+from raftbook.cluster.replication.snapshot_transfer import Installation
+from raftbook.cluster.replication.storage import log_records, write_ahead_log
+from raftbook.cluster.replication.storage.log_records import SegmentReader
+from raftbook.cluster.replication.storage.log_segments import LogImage, segment_name
+from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
+from raftbook.engine import order_commands
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.request import Request
+from raftbook.engine.state.state import Funds
+from raftbook.errors import StorageError
+from raftbook.trials.simulation.accidents import live_with_accidents
+from raftbook.trials.simulation.life import Life, live
+from raftbook.trials.simulation.world import network
+from raftbook.trials.simulation.world.process import SimulatedWriters
+from raftbook.vocabulary import split_entry
+
+REMEDY_STEPS: Final = 150
+MAX_SEEDS: Final = 300
+MAX_WORDS: Final = 120
+
+PYSYNCOBJ: Final = "PySyncObj"
+"""The remedy is for one of its faults; replication/PYSYNCOBJ.md has them."""
+OWN: Final = "own"
+"""The remedy is for something that raftbook itself must get right."""
+ACCIDENT: Final = "accident"
+"""The remedy is for a mistake of the operator. Only lives with accidents need it."""
+
+
+class Remedy(NamedTuple):
+    """`fault` replaces `owner.attribute`. `besides` is switched off too, since it would hide the fault."""
+
+    name: str
+    source: str
+    owner: Any
+    attribute: str
+    fault: object
+    besides: Remedy | None = None
+
+    @property
+    def life(self) -> Life:
+        """The kind of life that needs it."""
+        return live_with_accidents if self.source == ACCIDENT else live
+
+
+class Finding(NamedTuple):
+    """The first seed that shows the fault, and what the simulator said; `seed` None where none of `tried` did."""
+
+    remedy: Remedy
+    seed: int | None
+    tried: int
+    words: str
+
+
+@contextmanager
+def without(remedy: Remedy) -> Iterator[None]:
+    """The whole process runs without this remedy."""
+    present = vars(remedy.owner)[remedy.attribute]
+    with nullcontext() if remedy.besides is None else without(remedy.besides):
+        setattr(remedy.owner, remedy.attribute, remedy.fault)
+        try:
+            yield
+        finally:
+            setattr(remedy.owner, remedy.attribute, present)
+
+
+def shows(remedy: Remedy, seed: int) -> str | None:
+    """What breaks in the life of that seed without the remedy; None if nothing does."""
+    with without(remedy):
+        try:
+            remedy.life(seed, steps=REMEDY_STEPS)
+        except AssertionError as error:
+            return str(error).split("\n", maxsplit=1)[0] or "an assertion of the code itself"
+    return None
+
+
+def find(remedy: Remedy, max_seeds: int = MAX_SEEDS) -> Finding:
+    """Try seeds from 1 on."""
+    for seed in range(1, max_seeds + 1):
+        words = shows(remedy, seed)
+        if words is not None:
+            return Finding(remedy, seed, seed, words)
+    return Finding(remedy, None, max_seeds, "")
+
+
+def find_all(processes: int, on_finding: Callable[[Finding], None]) -> list[Finding]:
+    """One finding for each of REMEDIES, in their order; `on_finding` is called with each."""
+    findings: list[Finding] = []
+    # Spawned, so that each process has the remedies that it does not switch off.
+    with spawning() as context, ProcessPoolExecutor(processes, mp_context=context) as pool:
+        for remedy, found in zip(REMEDIES, pool.map(_find_numbered, range(len(REMEDIES))), strict=True):
+            findings.append(Finding(remedy, *found))
+            on_finding(findings[-1])
+    return findings
+
+
+def _find_numbered(number: int) -> tuple[int | None, int, str]:
+    return find(REMEDIES[number])[1:]
+
+
+def as_markdown(findings: Sequence[Finding]) -> str:
+    """The table of DESIGN.md."""
+    lines = ["| without this remedy | against | seed | it shows |", "|---|---|---:|---|"]
+    for finding in findings:
+        seed = f"none of {finding.tried}" if finding.seed is None else str(finding.seed)
+        words = finding.words.replace("|", "\\|")
+        words = words if len(words) <= MAX_WORDS else f"{words[:MAX_WORDS]}…"
+        lines.append(f"| {finding.remedy.name} | {finding.remedy.source} | {seed} | {words} |")
+    return "\n".join(lines) + "\n"
+
+
+# The remedies, each with the fault that replaces it.
+
+REMEDIES: Final[list[Remedy]] = []
+
+
+def _remedy(
+    name: str, source: str, owner: Any, attribute: str, besides: Remedy | None = None
+) -> Callable[[Callable[..., Any]], Remedy]:
+    """The function below is the fault. Its first argument is what it replaces. Only a remedy with a name is listed."""
+    present = vars(owner)[attribute]
+
+    def register(fault: Callable[..., Any]) -> Remedy:
+        def stand_in(*arguments: Any, **named: Any) -> Any:
+            return fault(present, *arguments, **named)
+
+        is_property = isinstance(present, property)
+        remedy = Remedy(name, source, owner, attribute, property(stand_in) if is_property else stand_in, besides)
+        if name:
+            REMEDIES.append(remedy)
+        return remedy
+
+    return register
+
+
+@_remedy("only a conflict truncates", PYSYNCOBJ, Comparison, "review_append")
+def _truncating_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
+    """Passes everything on, so the core cuts the log after `previous` even without a conflict."""
+    review = review_append(comparison, *arguments)
+    previous, _, entries = arguments
+    if not isinstance(review, Verified) or previous[0] < comparison._log.base_index:
+        return review
+    fresh = [(command, previous[0] + 1 + offset, term) for offset, (term, command) in enumerate(entries)]
+    return Verified(review.verified_index, review.commit_index, previous, fresh)
+
+
+@_remedy("nothing is committed that was not compared", PYSYNCOBJ, Comparison, "review_append")
+def _committing_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
+    """Believes the leader's commit index over entries that nobody compared."""
+    review = review_append(comparison, *arguments)
+    _, leader_commit_index, _ = arguments
+    if not isinstance(review, Verified):
+        return review
+    last_index = max(comparison._log.last_index, review.verified_index)
+    return review._replace(commit_index=min(leader_commit_index, last_index))
+
+
+@_remedy("no more is acknowledged than was compared", PYSYNCOBJ, RaftNode, "_answer_append")
+def _boastful_answer(_: Any, node: RaftNode, peer: str, index: int, next_index: int, *, success: bool) -> None:
+    """Acknowledges the whole log."""
+    index = max(index, node._journal.last_index) if success else index
+    is_voter = node._standing.is_voter
+    node._outbox.send(peer, AppendReply(node._core.term, index, next_index, success=success, is_voter=is_voter))
+
+
+_remedy("promises wait for the disk", PYSYNCOBJ, Outbox, "send")(
+    lambda _, outbox, peer, message: outbox._transport.send(peer, message)
+)
+
+
+@_remedy("", PYSYNCOBJ, Replicator, "countable_match")
+def _match_without_own_disk(_: Any, replicator: Replicator, peer: str) -> int:
+    progress = replicator.progress(peer)
+    return progress.match_index if progress.is_voter else 0
+
+
+@_remedy("the leader's own disk counts", PYSYNCOBJ, RaftNode, "commit_index", _match_without_own_disk)
+def _commit_in_memory(_: Any, node: RaftNode) -> int:
+    """The leader counts itself among those that have an entry, before its disk has it."""
+    return node._core.commit_index if node.leads else min(node._core.commit_index, node._journal.durable_index)
+
+
+@_remedy("a vote outlives its process", PYSYNCOBJ, Journal, "__init__")
+def _forgetful_journal(begin: Any, journal: Journal, *arguments: Any) -> None:
+    begin(journal, *arguments)
+    journal.voted_for = None
+
+
+REMEDIES.append(
+    Remedy("records carry checksums", PYSYNCOBJ, log_records, "google_crc32c", SimpleNamespace(value=lambda _data: 0))
+)
+
+
+_remedy("damage is no torn tail", PYSYNCOBJ, SegmentReader, "contradiction")(lambda *_: None)
+
+
+@_remedy("the log is compacted only after a durable snapshot", PYSYNCOBJ, SimulatedWriters, "_write_snapshot")
+def _compact_first(write_snapshot: Any, writers: SimulatedWriters, index: int, term: int, body: bytes) -> None:
+    """The log goes before the snapshot that covers it is on disk."""
+    writers.compact(writers._member.snapshot_written(index))
+    writers._node.later(0.1, lambda: write_snapshot(writers, index, term, body))
+
+
+@_remedy("data that no record confirms is written again", PYSYNCOBJ, write_ahead_log, "rewrite_segment")
+def _trusting_rewrite(_: Any, disk: Any, image: LogImage) -> None:
+    """What can be read is taken to be on the disk."""
+    disk.truncate(segment_name(image.number), image.size_bytes)
+    image.is_vouched_for = True
+
+
+@_remedy("a failed sync ends the process", PYSYNCOBJ, WriteAheadLog, "_sync")
+def _sync_that_forgives(sync: Any, *arguments: Any) -> None:
+    """A failed sync is tried again, and the second time it succeeds."""
+    try:
+        sync(*arguments)
+    except StorageError:
+        with suppress(StorageError):
+            sync(*arguments)
+
+
+@_remedy("pre-vote", PYSYNCOBJ, RaftNode, "_ask_for_pre_votes")
+def _campaign_at_once(_: Any, node: RaftNode) -> None:
+    if node._standing.is_voter:
+        node._ballot.open(node._core.term + 1, node._node_id, node.voters)
+        node._core.campaign()
+
+
+@_remedy("a cut-off leader steps down", PYSYNCOBJ, RaftCore, "__init__")
+def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
+    """A leader stays the leader, even if nobody answers."""
+    begin(core, **{**arguments, "settings": arguments["settings"]._replace(fallback_timeout_s=1e9)})
+
+
+_unconfirmed = _remedy("", ACCIDENT, cluster_identity.ClusterIdentity, "is_confirmed")(lambda *_: True)
+_no_reminder = _remedy("", OWN, RaftNode, "reminded", _unconfirmed)(lambda *_: None)
+
+
+@_remedy("an empty disk does not vote", OWN, Standing, "__init__", _no_reminder)
+def _always_voter(begin: Any, standing: Standing, founders: Voters, **arguments: Any) -> None:
+    begin(standing, founders, **{**arguments, "is_voter": True})
+
+
+@_remedy("every start has an origin of its own", OWN, StorageFolder, "__init__")
+def _repeated_origin(
+    begin: Any, folder: StorageFolder, disk: Any, cluster: str, node_id: str, *rest: Any, **more: Any
+) -> None:
+    """Every start of a node numbers its submissions from 1 on, under one name."""
+    begin(folder, disk, cluster, node_id, *rest, **more)
+    folder.origin = f"{node_id}.1"
+
+
+@_remedy("a leader proposes when it has applied what it found", OWN, RaftNode, "ready_to_propose")
+def _leads_and_means_to_stay(_: Any, node: RaftNode) -> bool:
+    """It proposes at once, before it knows which of its entries have been executed."""
+    return node.leads and node._core.noop_index is not None and not node.is_handing_over
+
+
+@_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
+def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_entry: bytes) -> Any:
+    """Whatever stands in the log is executed, as often as it stands there."""
+    before = dict(exchange.watermarks)
+    _, runs = split_entry(raw_entry) or (0, ())
+    for run in runs:
+        exchange.watermarks[run.origin] = run.first_sequence - 1
+    executions = execute(exchange, log_index, raw_entry)
+    for origin, sequence in before.items():
+        exchange.watermarks[origin] = max(sequence, exchange.watermarks[origin])
+    return executions
+
+
+@_remedy("a client order id is one order", OWN, order_commands, "_repeated_order")
+def _another_order(_: Any, state: Any, request: Request, _known: Any) -> Any:
+    """A repeated order is one more order."""
+    request.client_order_id += b"-again"
+    name, registry = request.client_order_id, state.registry
+    request.known_order = registry.find(request.account, name.decode()) or registry.closed.find(request.account, name)
+    return order_commands.new_order(state, request)
+
+
+_remedy("a transfer counts once", OWN, Funds, "remember")(lambda *_: None)
+_remedy("nothing is executed late", OWN, Request, "is_late")(lambda *_: False)
+_remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lambda _, _clocks, own_ns, *_others: own_ns)
+_remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
+
+
+@_remedy("", OWN, RaftNode, "propose_voters")
+def _propose_any(_: Any, node: RaftNode, voters: Voters) -> int:
+    index = node._core.add(encode_voters(voters))
+    node._follow_list()
+    node.replicate()
+    return index
+
+
+@_remedy("the voters change one by one", OWN, member, "next_step", _propose_any)
+def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> Step:
+    """All changes of the voters in one entry."""
+    step: Step = next_step(leader, voters, wanted, followers)
+    return step if step.voters is None else Step(tuple(sorted({*wanted, leader})))
+
+
+@_remedy("a node gets its vote last", OWN, member, "next_step")
+def _vote_first(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], _followers: Any) -> Any:
+    """A node gets its vote at once, whatever it holds."""
+    able = Follower(answers=True, is_trusted=True, missing_entries=0)
+    return next_step(leader, voters, wanted, dict.fromkeys({*voters, *wanted}, able))
+
+
+@_remedy("a list of voters outlives the log", OWN, Journal, "compact")
+def _forget_compacted_lists(compact: Any, journal: Journal, index: int) -> None:
+    compact(journal, index)
+    journal._lists[0] = ListedVoters(journal._lists[0].index, None)
+
+
+_ids_ignored = _remedy("", ACCIDENT, cluster_identity, "why_apart")(lambda *_: None)
+_remedy("nodes of two clusters keep apart", ACCIDENT, network, "why_apart", _ids_ignored)(lambda *_: None)
+_remedy("a node with an empty log passes no commands on", ACCIDENT, Member, "_may_gossip", _unconfirmed)(
+    lambda *_: True
+)
+
+
+@_remedy("a recovered cluster has a new id", ACCIDENT, storage_folder, "successor_of")
+def _same_id(successor_of: Any, binding: Any, *arguments: Any) -> Any:
+    return binding or successor_of(binding, *arguments)
+
+
+@_remedy("a founder listens first", ACCIDENT, Standing, "__init__")
+def _founds_at_once(begin: Any, standing: Standing, founders: Voters, **arguments: Any) -> None:
+    begin(standing, founders, **{**arguments, "founding_wait_s": 0.0})
+
+
+@_remedy("a node that meets a member founds nothing", ACCIDENT, Standing, "greeted")
+def _greets_only_empty_peers(greeted: Any, standing: Standing, peer: str, *, peer_is_fresh: bool) -> None:
+    if peer_is_fresh:
+        greeted(standing, peer, peer_is_fresh=True)
+
+
+@_remedy("the commands are compared, not only their terms", ACCIDENT, Comparison, "review_append")
+def _believing_review(review_append: Any, comparison: Comparison, previous: tuple[int, int], *rest: Any) -> Any:
+    """As Raft has it: two logs that have the same term at an index are the same up to there."""
+    log = comparison._log
+    if log.term_at(previous[0]) == previous[1]:
+        comparison.index = max(comparison.index, previous[0])
+    review = review_append(comparison, previous, *rest)
+    return Mismatch(log.last_index + 1) if previous[0] > log.last_index else review
+
+
+@_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
+def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
+    """So entries that a snapshot covers are confirmed, though they are those of another cluster."""
+    begin(comparison, *arguments)
+    comparison._has_seen_end = True
+
+
+_no_evidence = _remedy("", ACCIDENT, Journal, "_evidently_committed_index")(lambda *_: 0)
+_remedy("the commit index outlives its process", ACCIDENT, WriteAheadLog, "record_commit", _no_evidence)(
+    lambda *_: None
+)
+_remedy("a snapshot has to continue the state", ACCIDENT, Installation, "_check_continues")(lambda *_: None)
+_remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: None)

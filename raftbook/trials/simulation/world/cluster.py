@@ -1,0 +1,133 @@
+"""A cluster of nodes in one thread and virtual time, over a simulated network and simulated disks.
+
+    with SimulatedCluster(seed=7) as cluster:
+        leader = cluster.wait_for_leader()
+        cluster.network.cut_off(leader.node_id)
+        cluster.run_for(3.0)
+
+The seed alone decides what happens, whatever Python's hash seed is. So a seed is enough to report a bug.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Self
+
+from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.trials.simulation.world.invariants import Invariants
+from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.trials.simulation.world.surroundings import Surroundings
+
+
+class SimulatedCluster(Surroundings[SimulatedNode]):
+    """Members n1, n2, …; all are started on entering the context, unless `start` is False."""
+
+    def __init__(
+        self,
+        *,
+        seed: int,
+        settings: ClusterSettings | None = None,
+        start: bool = True,
+        checks: type[Invariants] = Invariants,
+    ) -> None:
+        super().__init__(seed, settings or ClusterSettings())
+        self.checks = checks(self)
+        self._start = start
+        for node_id in self.member_ids:
+            self.add_machine(node_id)
+
+    def add_node(self) -> SimulatedNode:
+        """One more node, with an empty disk, which joins the others as an observer."""
+        node = self.add_machine(f"n{len({node.node_id for node in self.nodes.values()}) + 1}")
+        node.start()
+        return node
+
+    def add_machine(self, node_id: str) -> SimulatedNode:
+        """With an empty disk, and not started. Another machine may have a node of this id already."""
+        node = SimulatedNode(
+            f"{node_id}@{len(self.nodes) + 1}" if node_id in self.nodes else node_id, self, self.checks
+        )
+        self.nodes[node.machine] = node
+        self.network.add(node)
+        return node
+
+    def __enter__(self) -> Self:
+        self._clock_before = use_clock(self._clock)
+        if self._start:
+            for node in self.nodes.values():
+                node.start()
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        use_clock(self._clock_before)
+
+    def _clock(self) -> float:
+        """PySyncObj has one clock for all nodes here, so it shows the time of the node that runs now."""
+        return self.scheduler.now if self.entered is None else self.entered.clock()
+
+    # Time.
+
+    def run_for(self, duration_s: float) -> None:
+        self.scheduler.run_for(duration_s)
+
+    def wait(self, condition: Callable[[], bool], *, timeout_s: float = 10.0) -> None:
+        """Runs until `condition` holds. Raises AssertionError with the state of all nodes if it does not in time."""
+        if not self.scheduler.run_until(condition, self.scheduler.now + timeout_s):
+            raise AssertionError(f"not within {timeout_s} virtual seconds (seed {self.seed}):\n{self.describe()}")
+
+    def wait_for_leader(self, *among: str, timeout_s: float = 10.0) -> SimulatedNode:
+        """A leader, among those named if any are, that is ready to propose."""
+        candidates = [self.nodes[node_id] for node_id in among or self.nodes]
+
+        def ready() -> list[SimulatedNode]:
+            return [node for node in candidates if node.is_running and node.raft.ready_to_propose]
+
+        self.wait(lambda: bool(ready()), timeout_s=timeout_s)
+        return max(ready(), key=lambda node: node.raft.term)
+
+    def wait_applied(self, index: int, *node_ids: str, timeout_s: float = 10.0) -> None:
+        """Until these nodes (all that run, if none is named) have applied `index`."""
+        nodes = [self.nodes[node_id] for node_id in node_ids] or self.running
+        self.wait(lambda: all(node.raft.applied_index >= index for node in nodes), timeout_s=timeout_s)
+
+    def settle(self) -> SimulatedNode:
+        """All are connected, trusted with a vote, and have applied the same; returns the leader."""
+        self.wait(lambda: self.is_healthy, timeout_s=20.0)
+        return self.wait_for_leader()
+
+    @property
+    def is_healthy(self) -> bool:
+        """Every member runs, connected to all, with the same log applied to its end, and no voter is a learner.
+
+        If the log names the nodes, those vote that it wants to, and those that it has removed have stopped.
+        """
+        nodes, table = self.members, self.table
+        if not all(node.is_running for node in nodes) or not self.network.is_whole:
+            return False
+        if any(node.is_running and node.node_id in table for node in self.nodes.values() if node not in nodes):
+            return False
+        wanted = tuple(sorted(record.node_id for record in table.values() if record.is_voter))
+        if table and {node.raft.voters for node in nodes} != {wanted}:
+            return False
+        if any(node.raft.in_flight or node.is_paused or node.is_disk_stalled for node in nodes):
+            return False
+        if sum(node.raft.ready_to_propose for node in nodes) != 1:
+            return False
+        statuses = [node.status for node in nodes]
+        return (
+            all(len(self.network.connected(node.node_id)) >= len(nodes) - 1 for node in nodes)
+            and all(status.role != "learner" for status in statuses)
+            and len({(status.applied_index, status.last_index, status.term) for status in statuses}) == 1
+            and all(status.applied_index == status.durable_index == status.last_index for status in statuses)
+        )
+
+    def describe(self) -> str:
+        lines = [f"at {self.scheduler.now:.3f}"]
+        for node in self.nodes.values():
+            if node.is_running:
+                state = "paused" if node.is_paused else "runs"
+                lines.append(f"{node.machine} {state} {node.status} connected {self.network.connected(node.machine)}")
+            else:
+                lines.append(f"{node.machine} is down")
+        return "\n".join(lines)

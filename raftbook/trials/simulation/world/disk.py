@@ -1,0 +1,342 @@
+"""A disk in memory that keeps what was synced apart from what was not, and fails as real disks do.
+
+Everything is decided by switches, or by the `Random` that is handed in, so one seed gives one disk:
+
+| what happens | how |
+|---|---|
+| the power goes; unsynced work is lost, whole or in parts, torn at any byte | `fail_after`, then `lose_power` |
+| the process is killed before a certain operation; nothing is lost | `on_operation` raises |
+| the disk is full: a write is cut short | `capacity_bytes` |
+| an operation fails with an I/O error | `error_after` |
+| after a failed sync, what it should have written is gone, though the next sync succeeds | the same, `drop_caches` |
+| a bit flips at rest | `rot` |
+| files are replaced, or vanish | `put`, `vanish` |
+"""
+
+from __future__ import annotations
+
+import copy
+import errno
+import os
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from itertools import pairwise
+from random import Random
+from typing import Final, Literal
+
+from raftbook.cluster.replication.storage.disk import RESERVE_STEP_BYTES, refusal
+from raftbook.errors import StorageError
+
+Operation = Literal["create", "append", "overwrite", "sync", "truncate", "rename", "remove", "sync_directory"]
+
+_BOUNDLESS_BYTES: Final = 1 << 40
+
+
+class PowerLossError(Exception):
+    """The power went in the middle of an operation; only `lose_power` brings the disk back."""
+
+
+_Write = tuple[int, bytes | None]
+"""(offset, bytes), or (size, None) for a cut."""
+
+
+@dataclass(slots=True)
+class _File:
+    """`current` is what a reader sees; `durable` is on the disk; `unsynced` is on the way from one to the other.
+
+    As a rule `current` is `durable` with `unsynced` written over it. After a failed sync it is not: Linux counts the
+    pages as clean, though they never reached the disk, and no later sync brings them there.
+    """
+
+    durable: bytearray = field(default_factory=bytearray)
+    current: bytearray = field(default_factory=bytearray)
+    unsynced: list[_Write] = field(default_factory=list)
+
+    def write(self, offset: int, data: bytes) -> None:
+        self.unsynced.append((offset, data))
+        self.current[offset : offset + len(data)] = data
+
+    def cut(self, size_bytes: int) -> None:
+        self.unsynced.append((size_bytes, None))
+        del self.current[size_bytes:]
+
+    def sync(self) -> None:
+        """What was written since the last sync, failed or not, is durable. O(bytes written since)."""
+        _replay(self.durable, self.unsynced)
+        self.unsynced.clear()
+
+    def read_again(self) -> None:
+        """The cache is dropped: a reader sees what is on the disk, and what is still on its way there."""
+        self.current = bytearray(self.durable)
+        _replay(self.current, self.unsynced)
+
+    def lose_power(self, random: Random) -> None:
+        """Of each unsynced write survives all, nothing, its beginning, or some of its parts."""
+        for offset, written in self.unsynced:
+            if written is None:
+                if random.random() < 0.5:
+                    del self.durable[offset:]
+                continue
+            survived = _surviving_parts(len(written), random)
+            _replay(self.durable, [(offset + start, written[start:end]) for start, end in survived])
+        self.unsynced.clear()
+        self.read_again()
+
+
+def _replay(data: bytearray, writes: Iterable[_Write]) -> None:
+    for offset, written in writes:
+        if written is None:
+            del data[offset:]
+            continue
+        # Space that was taken and never written reads as zeros.
+        data += bytes(max(0, offset - len(data)))
+        data[offset : offset + len(written)] = written
+
+
+def _surviving_parts(size_bytes: int, random: Random) -> list[tuple[int, int]]:
+    fate = random.randrange(4)
+    if fate == 0 or size_bytes == 0:
+        return []
+    if fate == 1:
+        return [(0, size_bytes)]
+    if fate == 2:
+        return [(0, random.randrange(size_bytes))]
+    cuts = sorted({0, size_bytes, *(random.randrange(size_bytes) for _ in range(4))})
+    return [part for part in pairwise(cuts) if random.random() < 0.6]
+
+
+class SimulatedDisk:
+    """Implements raftbook.cluster.replication.storage.disk.Disk."""
+
+    def __init__(self) -> None:
+        self._files: dict[str, _File] = {}
+        self._durable_files: dict[str, _File] = {}
+        self._name_changes: list[_NameChange] = []
+        self._reserve_bytes = 0
+        self.fail_after: int | None = None
+        """After so many more operations that change something, the next raises PowerLossError, done or not."""
+        self.capacity_bytes: int | None = None
+        """What all files and the reserve may take up; None for more than anybody needs. May change at any time."""
+        self.error_after: dict[Operation, int] = {}
+        """How many more operations of a kind succeed before one fails with an I/O error, once."""
+        self.on_operation: Callable[[Operation, str], None] | None = None
+        """Called before each operation that changes something, with its file's name; "" for sync_directory.
+
+        What it raises passes through, and the operation is not done: this is how a process is killed here.
+        """
+        self.operation_counts: Counter[str] = Counter()
+        """How many operations were begun, the failed ones among them."""
+        self.sync_count = 0
+        self.is_damaged = False
+        """Whether `rot`, `put` or `vanish` has ever changed a file."""
+
+    # What goes wrong.
+
+    def lose_power(self, random: Random) -> None:
+        """The power is back: `random` decides what of the unsynced work has survived."""
+        self.fail_after = None
+        files = dict(self._durable_files)
+        for change in self._name_changes:
+            if random.random() >= 0.5:
+                _rename(files, change)
+        self._files, self._durable_files, self._name_changes = files, dict(files), []
+        # In the order of the names, so that one seed tears one way.
+        for name in sorted(files):
+            files[name].lose_power(random)
+
+    def drop_caches(self) -> None:
+        """What the operating system may do at any time, and shows only after a failed sync: its bytes are gone."""
+        for file in self._files.values():
+            file.read_again()
+
+    def rot(
+        self, random: Random, names: Iterable[str], extent: Callable[[str, bytes], int] = lambda _name, data: len(data)
+    ) -> str | None:
+        """Flips one bit at rest in one of these files, and says which. None where none of them has a durable byte.
+
+        `extent` says how many of the durable bytes of a file, from its beginning, may be hit.
+        """
+        sizes = {name: extent(name, bytes(self._files[name].durable)) for name in sorted(names) if name in self._files}
+        candidates = [name for name, size in sizes.items() if size]
+        if not candidates:
+            return None
+        name = random.choice(candidates)
+        position, bit = random.randrange(sizes[name]), random.randrange(8)
+        file = self._files[name]
+        self.is_damaged = True
+        file.durable[position] ^= 1 << bit
+        if position < len(file.current):
+            file.current[position] ^= 1 << bit
+        return f"bit {bit} of byte {position} of {self.path(name)} flipped"
+
+    def put(self, name: str, data: bytes) -> None:
+        """Replaces a file behind everyone's back: damage."""
+        self.is_damaged = True
+        self._files[name] = self._durable_files[name] = _File(bytearray(data), bytearray(data))
+
+    def vanish(self, name: str) -> None:
+        """Takes a file away behind everyone's back."""
+        self.is_damaged = True
+        del self._files[name]
+        self._durable_files.pop(name, None)
+
+    # For those who look on.
+
+    def clone(self) -> SimulatedDisk:
+        """A disk in the same state, with the same switches, which nobody watches. O(bytes)."""
+        watcher, self.on_operation = self.on_operation, None
+        try:
+            return copy.deepcopy(self)
+        finally:
+            self.on_operation = watcher
+
+    def contents(self) -> dict[str, bytes]:
+        """Every file as a reader sees it."""
+        return {name: bytes(file.current) for name, file in self._files.items()}
+
+    def used_bytes(self) -> int:
+        return self._reserve_bytes + sum(len(file.current) for file in self._files.values())
+
+    # raftbook.cluster.replication.storage.disk.Disk
+
+    def path(self, name: str) -> str:
+        return f"/simulated/{name}"
+
+    def names(self) -> list[str]:
+        return sorted(self._files)
+
+    def size(self, name: str) -> int:
+        return len(self._files[name].current)
+
+    def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
+        end = None if size_bytes is None else offset + size_bytes
+        return bytes(self._files[name].current[offset:end])
+
+    def create(self, name: str, *, may_use_reserve: bool = False) -> None:
+        assert name not in self._files
+        self._begin("create", name)
+        # A file as such takes up nothing here, but a disk without any room has none for its name either.
+        if self._room_for(1, may_use_reserve=may_use_reserve) < 1:
+            raise self._refusal("create", name, errno.ENOSPC)
+        self._files[name] = _File()
+        self._change_name(name, name, self._files[name])
+
+    def append(self, name: str, data: bytes, *, may_use_reserve: bool = False) -> None:
+        self.write(name, self.size(name), data, may_use_reserve=may_use_reserve)
+
+    def append_zeros(self, name: str, size_bytes: int) -> None:
+        self.append(name, bytes(size_bytes))
+
+    def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
+        file = self._files[name]
+        zero_bytes = len(file.current) - offset
+        assert file.current.count(0, offset) == zero_bytes, f"{name} does not have only zeros from byte {offset} on"
+        operation: Operation = "overwrite" if zero_bytes else "append"
+        self._begin(operation, name, "write", lambda: file.write(offset, data[: len(data) // 2]))
+        room_bytes = zero_bytes + self._room_for(max(0, len(data) - zero_bytes), may_use_reserve=may_use_reserve)
+        file.write(offset, data[:room_bytes])
+        if room_bytes < len(data):
+            file.cut(offset)
+        self._spend()
+        if room_bytes < len(data):
+            raise self._refusal("write", name, errno.ENOSPC)
+
+    def sync(self, name: str) -> None:
+        file = self._files[name]
+        self._begin("sync", name, if_it_fails=file.unsynced.clear)
+        self._spend()
+        file.sync()
+        self.sync_count += 1
+
+    def truncate(self, name: str, size_bytes: int) -> None:
+        self._begin("truncate", name, "cut")
+        self._files[name].cut(size_bytes)
+        self._spend()
+
+    def rename(self, old: str, new: str) -> None:
+        self._begin("rename", old)
+        self._files[new] = self._files.pop(old)
+        self._change_name(old, new, self._files[new])
+
+    def remove(self, name: str) -> None:
+        self._begin("remove", name)
+        del self._files[name]
+        self._change_name(name, None, None)
+
+    def sync_directory(self) -> None:
+        # Unlike the bytes of a file, names are in a journal: either they get to the disk later, or nothing does.
+        self._begin("sync_directory", "", "sync the folder")
+        self._spend()
+        for change in self._name_changes:
+            _rename(self._durable_files, change)
+        self._name_changes.clear()
+
+    def free_bytes(self) -> int:
+        return _BOUNDLESS_BYTES if self.capacity_bytes is None else max(0, self.capacity_bytes - self.used_bytes())
+
+    def reserve(self, size_bytes: int) -> None:
+        if size_bytes - self._reserve_bytes <= self.free_bytes():
+            self._reserve_bytes = size_bytes
+
+    def reserve_bytes(self) -> int:
+        return self._reserve_bytes
+
+    def lock(self) -> None:
+        pass
+
+    def close(self) -> None:
+        pass
+
+    # ----------------------------------------------------------------
+
+    def _begin(
+        self,
+        operation: Operation,
+        name: str,
+        action: str | None = None,
+        if_it_fails: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Raises if the operation is to fail; `if_it_fails` is what it does all the same."""
+        self.operation_counts[operation] += 1
+        if self.on_operation is not None:
+            self.on_operation(operation, name)
+        if operation in self.error_after:
+            self.error_after[operation] -= 1
+            if self.error_after[operation] < 0:
+                del self.error_after[operation]
+                if_it_fails()
+                raise self._refusal(action or operation, name, errno.EIO)
+
+    def _spend(self) -> None:
+        if self.fail_after is not None:
+            if self.fail_after <= 0:
+                raise PowerLossError
+            self.fail_after -= 1
+
+    def _change_name(self, old: str, new: str | None, file: _File | None) -> None:
+        self._name_changes.append((old, new, file))
+        self._spend()
+
+    def _room_for(self, size_bytes: int, *, may_use_reserve: bool) -> int:
+        """How much there is room for, up to `size_bytes`; the reserve gives up what is missing, if it may."""
+        while (missing_bytes := size_bytes - self.free_bytes()) > 0 and may_use_reserve and self._reserve_bytes:
+            self._reserve_bytes = max(0, self._reserve_bytes - max(missing_bytes, RESERVE_STEP_BYTES))
+        return min(size_bytes, size_bytes - missing_bytes)
+
+    def _refusal(self, action: str, name: str, number: int) -> StorageError:
+        return refusal(action, self.path(name), OSError(number, os.strerror(number)))
+
+
+_NameChange = tuple[str, str | None, _File | None]
+"""(name, new name, file): created, where both names are the same; removed, where there is no new one."""
+
+
+def _rename(files: dict[str, _File], change: _NameChange) -> None:
+    old, new, file = change
+    if new is None:
+        files.pop(old, None)
+    elif file is not None:
+        if files.get(old) is file:
+            files.pop(old)
+        files[new] = file

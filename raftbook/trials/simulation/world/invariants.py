@@ -1,0 +1,324 @@
+"""What must hold at every moment of a simulated cluster's life, and at its end.
+
+An order that is reported as accepted is final, wherever and how often it is entered:
+
+- **Durability**: when a leader says for the first time that an entry is committed, or applies it, the entry is on the
+  disks of a majority of its voters. What a process knew to be on its disk, entries, term and vote, the next one finds.
+  No crash and no failed write leaves a log that counts as damaged.
+- **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
+- **Exactly once**: a submission is executed at one index, with the bytes that a node took.
+- **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.
+- **One state**: two nodes that have applied the same index have the same digest chain.
+- **Money**: on each node and after every entry, the balances and the collateral of an asset add up to its deposits
+  minus its withdrawals. Nobody has less than nothing free. What waiting orders hold pays for them.
+- **A minority of wrong clocks** never carries log time ahead.
+
+The rules of Raft, from which this follows, are checked too:
+
+- **One leader**: a term has at most one. One that has heard from no majority for longer than it may does not lead.
+- **Monotony**: a process' term and commit index never fall. A member that reaches no majority does not raise its term.
+- **Voters change step by step**: a leader proposes a list that differs by one node, after it has committed the list
+  before and an entry of its own term. Nodes without a vote get committed entries only.
+
+An InvariantError ends the life at the moment of the fault, when its cause can still be seen. At the end, replay.py
+executes the whole log again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
+from raftbook.cluster.replication.membership import decode_voters, is_majority
+from raftbook.cluster.replication.network.binding import decode_cluster_id
+from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, Message
+from raftbook.engine.money_invariants import check_money
+from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
+from raftbook.trials.simulation.world.machine import MAX_CLOCK_ERROR_NS, Machine
+from raftbook.trials.simulation.world.pasts import Pasts
+from raftbook.trials.simulation.world.replay import Decided, InvariantError, replay, require
+from raftbook.trials.simulation.world.surroundings import Surroundings
+from raftbook.vocabulary import encode_command, split_entry
+from raftbook.vocabulary.commands import RaiseLevel
+from raftbook.vocabulary.execution import EntryResult, Execution
+from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
+
+STEP_DOWN_SLACK_S: Final = 0.6
+"""How much later than its fallback timeout a leader without a majority may be seen to lead: it ticks now and then."""
+
+
+@dataclass(slots=True)
+class _Seen:
+    """How a process was when it was last looked at."""
+
+    heard: dict[str, float]
+    """When it last heard from each member, or could be sure to."""
+    durable_ballot: tuple[int, str | None]
+    """Term and vote when last all of its log was on its disk."""
+    voters: ListedVoters
+    """The newest list of voters in its log."""
+    progress: tuple[int, int] = (0, 0)
+    """Term and commit index."""
+    applied_index: int = 0
+
+
+class Invariants:
+    def __init__(self, cluster: Surroundings[Machine]) -> None:
+        self._cluster = cluster
+        self._seen: dict[str, _Seen] = {}
+        """By node."""
+        self._taken: dict[tuple[str, int], bytes] = {}
+        """By (origin, sequence), each command that an intake took."""
+        founding, founders = cluster.settings.founding_commands, cluster.settings.founders
+        raise_level = encode_command(RaiseLevel(NEWEST_LEVEL))
+        self._configurations = [(raise_level, *founders, *founding), (*founding, *founders)]
+        """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
+        self._highest_term = 0
+        self._committed_index = 0
+        """The highest of which a leader has said that it is committed."""
+        self._clocks_are_outvoted = False
+        """Whether `wrong_clocks` once were half of the voters. Log time never goes back."""
+        self.pasts = Pasts()
+        self.leaders: dict[int, str] = {}
+        """By term."""
+        self.decided: dict[int, Decided] = {}
+        """By index, everything that was ever applied anywhere."""
+        self.digests: dict[int, bytes] = {}
+        """By index, the chain digest of whoever was there first."""
+        self.executed: dict[tuple[str, int], int] = {}
+        """By (origin, sequence), the index at which the submission was executed."""
+        self.answers: list[Execution] = []
+        """What clients were told."""
+        self.events: Counter[str] = Counter()
+        """By kind, and by reason where there is one, what the exchange told. It is counted at the end."""
+        self.halts: Counter[str] = Counter()
+        """By code, how often a process ended by itself or would not start."""
+        self.submissions = 0
+        """How many commands clients have sent to nodes that ran, taken or not."""
+        self.checks_made = 0
+        self.needs_durability = True
+        """A test of a cluster that was told to forget may switch that check off."""
+        self.wrong_clocks: Sequence[str] | None = None
+        """Nodes whose wall clocks may be wrong by any amount; None where nothing is known of the clocks."""
+        self.tainted: set[str] = set()
+        """Nodes whose memory was damaged on purpose; their states are not compared until they start again."""
+
+    # What happens.
+
+    def node_started(self, node: Machine) -> None:
+        journal = node.journal
+        ballot = (journal.term, journal.voted_for)
+        self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
+        self.state_restored(node, node.state.index)
+
+    def node_halted(self, node: Machine, error: RaftbookError) -> None:
+        self.halts[error.code] += 1
+        is_wrong = isinstance(error, LogConflictError) and self.needs_durability and not self.tainted
+        require(not is_wrong, f"{node.node_id} halts, though nobody has made a mistake: {error}")
+        is_false_alarm = isinstance(error, DamagedLogError) and not node.disk.is_damaged
+        require(not is_false_alarm, f"{node.node_id} finds its log damaged, though no bit has flipped: {error}")
+
+    def disk_replaced(self, node: Machine) -> None:
+        self.pasts.wiped(node.node_id)
+
+    def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
+        """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""
+        name, index = node.node_id, before.durable_index
+        require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
+        same = now.term_at(index) in (None, before.term_at(index)) or index <= now.base_index
+        require(same, f"{name} finds another entry {index} on its disk than it wrote")
+        if all_was_durable:
+            found, written = (now.term, now.voted_for), (before.term, before.voted_for)
+            require(found == written, f"{name} finds term and vote {found} on its disk, where it wrote {written}")
+        # What waited may have got there, so the term may be a later one, and where there was no vote there may be one.
+        term, vote = self._seen[name].durable_ballot if name in self._seen else (0, None)
+        kept = now.term > term or (now.term == term and vote in (None, now.voted_for))
+        require(kept, f"{name} forgot term {term} and its vote for {vote}: it finds {now.term} and {now.voted_for}")
+
+    def node_moved(self, node: Machine) -> None:
+        raft, name, journal, seen = node.raft, node.node_id, node.journal, self._seen[node.node_id]
+        self.checks_made += 1
+        now, before = (raft.term, raft.commit_index), seen.progress
+        if now != before:
+            require(now[0] >= before[0], f"{name} went from term {before[0]} back to {now[0]}")
+            require(now[1] >= before[1], f"{name} went from commit index {before[1]} back to {now[1]}")
+            seen.progress = now
+        if journal.is_durable:
+            seen.durable_ballot = (journal.term, journal.voted_for)
+        if raft.leads:
+            leader = self.leaders.setdefault(raft.term, name)
+            require(leader == name, f"{leader} and {name} both lead term {raft.term}")
+            require(name in raft.voters, f"{name} leads, though only {raft.voters} vote")
+            self._committed(node, raft.commit_index)
+        if journal.newest_list is not seen.voters:
+            self._voters_changed(node, seen.voters, journal.newest_list)
+            seen.voters = journal.newest_list
+        if raft.term > self._highest_term:
+            self._highest_term = raft.term
+            # A leader may give its leadership to any follower, also to one that has lost the others.
+            reached = self._cluster.network.reaching(name)
+            if self._is_alone(node) and not any(self._cluster.nodes[peer].leads for peer in reached):
+                raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
+
+    def _voters_changed(self, node: Machine, before: ListedVoters, now: ListedVoters) -> None:
+        voters, wrong = now.voters or self._cluster.member_ids, self.wrong_clocks or ()
+        self._clocks_are_outvoted |= 2 * len({*voters} & {*wrong}) >= len(voters)
+        term, committed_index = node.raft.term, node.raft.commit_index
+        if node.raft.leads and node.journal.term_at(now.index) == term:
+            what = f"{node.node_id} proposes the voters {voters} at {now.index}"
+            changed = {*voters} ^ {*(before.voters or self._cluster.member_ids)}
+            require(len(changed) <= 1, f"{what}, which changes {sorted(changed)} at a time")
+            require(before.index <= committed_index, f"{what}, though the list at {before.index} is not committed")
+            has_committed = node.journal.term_at(committed_index) == term
+            require(has_committed, f"{what}, before it has committed an entry of term {term}")
+
+    def message_sent(self, node: Machine, peer: str, message: Message) -> None:
+        """It may tell others what is committed."""
+        if isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
+            self._committed(node, message.commit_index)
+            if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:
+                last = message.previous_index + len(message.entries)
+                require(last <= message.commit_index, f"{node.node_id} sends {peer}, which has no vote, entry {last}")
+
+    def _committed(self, node: Machine, commit_index: int) -> None:
+        """A leader says, or acts on it, that its log is committed up to there."""
+        for index in range(self._committed_index + 1, commit_index + 1):
+            term, voters = node.journal.term_at(index), node.raft.voters
+            nodes = self._cluster.nodes.values()
+            holders = [n.node_id for n in nodes if any(_holds(journal, index, term) for journal in n.journals.values())]
+            if self.needs_durability:
+                is_durable = is_majority(voters, holders)
+                require(is_durable, f"entry {index} is committed, but only on the disks of {holders}, not of {voters}")
+            self._committed_index = index
+
+    def node_ticked(self, node: Machine) -> None:
+        """Time has passed."""
+        for peer in self._cluster.network.reaching(node.node_id):
+            self.message_received(node, peer)
+        if node.raft.leads and self._is_alone(node):
+            raise InvariantError(f"{node.node_id} has heard from no majority for long and still leads")
+
+    def _is_alone(self, node: Machine) -> bool:
+        """For longer than a leader may go without a majority, it has not heard from one."""
+        now = self._cluster.scheduler.now
+        heard, voters = self._seen[node.node_id].heard, node.raft.voters
+        # Whoever has just got a vote has answered lately.
+        times = sorted([now if voter == node.node_id else heard.setdefault(voter, now) for voter in voters])
+        fallback_s = self._cluster.settings.raft.fallback_timeout_s / node.clock_rate
+        return now - times[(len(voters) - 1) // 2] > fallback_s + STEP_DOWN_SLACK_S
+
+    def message_received(self, node: Machine, peer: str) -> None:
+        self._seen[node.node_id].heard[peer] = self._cluster.scheduler.now
+
+    def node_resumed(self, node: Machine) -> None:
+        """It could do nothing while it was stopped."""
+        self._seen[node.node_id].heard = self._all_now(node)
+
+    def _all_now(self, node: Machine) -> dict[str, float]:
+        peers = (peer for peer in self._cluster.nodes if peer != node.node_id)
+        return dict.fromkeys(peers, self._cluster.scheduler.now)
+
+    def taken(self, origin: str, first_sequence: int, raw_commands: Sequence[bytes]) -> None:
+        """A node's intake took these commands."""
+        for sequence, raw in enumerate(raw_commands, first_sequence):
+            require((origin, sequence) not in self._taken, f"{origin} gave the number {sequence} twice")
+            self._taken[origin, sequence] = raw
+
+    def entry_comes(self, node: Machine, index: int, entry: bytes | None) -> None:
+        """Before an entry is applied."""
+        name, seen = node.node_id, self._seen[node.node_id]
+        require(index == seen.applied_index + 1, f"{name} applied {index} after {seen.applied_index}")
+        seen.applied_index = index
+        decided = _decided(node.journal, index)
+        require(decided.entry == entry, f"{name} applied another entry at {index} than it has in its log")
+        # It may have committed the entry and lost its office in the same step.
+        if node.raft.leads or self.leaders.get(node.raft.term) == name:
+            self._committed(node, index)
+        if index not in self.decided:
+            is_committed = index <= self._committed_index or not self.needs_durability
+            require(is_committed, f"{name} applied {index}, which no leader had committed")
+            self._check_taken(index, entry)
+        known = self.decided.setdefault(index, decided)
+        require(known == decided, f"{name} applied another entry at {index}: {decided}, not {known}")
+
+    def _check_taken(self, index: int, entry: bytes | None) -> None:
+        _, runs = split_entry(entry or b"") or (0, ())
+        for run in runs:
+            for sequence, raw in enumerate(run.raw_commands, run.first_sequence):
+                if run.origin == CONFIGURATION_ORIGIN:
+                    possible = [config for config in self._configurations if raw in config[sequence - 1 : sequence]]
+                    self._configurations, is_known = possible, bool(possible)
+                else:
+                    is_known = self._taken.get((run.origin, sequence)) == raw
+                require(is_known, f"{run.origin}/{sequence} at {index} is not what anybody submitted")
+
+    def entry_applied(self, node: Machine, index: int, result: EntryResult) -> None:
+        """After it was applied."""
+        if node.node_id in self.tainted:
+            return
+        self._check_digest(node, index)
+        self._check_log_time(node)
+        check_money(node.state.exchange)
+        self.pasts.entry_applied(node.node_id, result)
+        for execution in result:
+            if execution.origin != NO_ORIGIN:
+                dot = (execution.origin, execution.sequence)
+                first = self.executed.setdefault(dot, index)
+                require(first == index, f"{dot} was executed at {first} and at {index}")
+
+    def state_restored(self, node: Machine, index: int) -> None:
+        self._seen[node.node_id].applied_index = index
+        self.tainted.discard(node.node_id)
+        self.pasts.state_reached(node.node_id, index)
+        self._check_digest(node, index)
+
+    def _check_digest(self, node: Machine, index: int) -> None:
+        digest = node.state.chain_digest
+        require(self.digests.setdefault(index, digest) == digest, f"{node.node_id} has another digest at {index}")
+
+    def _check_log_time(self, node: Machine) -> None:
+        wrong = self.wrong_clocks
+        if wrong is None or 2 * len(wrong) >= len(self._cluster.member_ids) or self._clocks_are_outvoted:
+            return
+        cluster = self._cluster
+        # A clock that is not heard any more goes on at the rate of the monotonic clock of whoever heard it.
+        drift_ns = int(cluster.settings.clock_drift * (cluster.scheduler.now - cluster.started_at) * 1e9)
+        latest_ns = cluster.scheduler.time_ns + MAX_CLOCK_ERROR_NS + drift_ns
+        ahead_ns = node.state.exchange.time - latest_ns
+        require(ahead_ns <= 0, f"log time is {ahead_ns} ns ahead, though only {self.wrong_clocks} have wrong clocks")
+
+    # What must hold when all is over.
+
+    def finished(self) -> None:
+        """Every member has everything that was ever applied anywhere, and nothing else, and tells the same past."""
+        members = self._cluster.members
+        odd = self.pasts.differences(node.node_id for node in members)
+        require(not odd, f"{odd} tell another past than the other nodes")
+        self.pasts.close()
+        last = max(self.decided, default=0)
+        for node in members:
+            name, journal = node.node_id, node.journal
+            require(node.raft.applied_index >= last, f"{name} lacks entries up to {last}")
+            for index in range(journal.base_index + 1, node.raft.applied_index + 1):
+                require(_decided(journal, index) == self.decided[index], f"{name}: another entry at {index}")
+            require(not node.has_work_left, f"{name} has submissions that were not executed: {node.intake.state()}")
+            node.state.exchange.check()
+        states = {node.node_id: node.state for node in members}
+        self.events = replay(
+            self.decided, self.digests, self.answers, states, self._cluster.settings.closed_orders_kept
+        )
+
+
+def _decided(journal: Journal, index: int) -> Decided:
+    term, command = journal.term_at(index), journal.command_at(index)
+    assert term is not None
+    entry = command[1:] if command[:1] == REGULAR_COMMAND else None
+    return Decided(term, entry, decode_voters(command), decode_cluster_id(command))
+
+
+def _holds(journal: Journal, index: int, term: int | None) -> bool:
+    return index <= journal.base_index or (index <= journal.durable_index and journal.term_at(index) == term)

@@ -1,0 +1,207 @@
+"""The state of a simulated node, as the network and the checks see it."""
+
+from __future__ import annotations
+
+import random
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from raftbook.cluster.intake import Intake
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, Message
+from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.errors import RaftbookError
+from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.trials.simulation.world.scheduler import Scheduler
+from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+CLUSTER_NAME: Final = "simulated"
+MAX_CLOCK_ERROR_NS: Final = 50_000_000
+"""A wall clock counts as right if its error is smaller."""
+
+
+class Machine(ABC):
+    """One member: a disk that outlives it, and while it runs a process. `life` numbers its processes."""
+
+    def __init__(self, machine: str, seed: int, settings: ClusterSettings, scheduler: Scheduler) -> None:
+        """`machine` is the id of the node, or that and a suffix such as `@2` if another machine has the same."""
+        self.machine = machine
+        self.node_id = node_id = machine.partition("@")[0]
+        self.protocol_version = PROTOCOL_VERSION
+        """The newest that it speaks."""
+        is_early = int(node_id.removeprefix("n")) <= settings.earlier_releases
+        self.newest_level = settings.earlier_level if is_early else NEWEST_LEVEL
+        """The newest feature level that its program knows."""
+        self.is_running = False
+        self.life = 0
+        self.sync_s = settings.sync_s
+        self.is_disk_stalled = False
+        self.journals: dict[SimulatedDisk, Journal] = {}
+        """For each disk that it had, the journal of the current process, or as the last one left it."""
+        self.crash_in: int | None = None
+        """After how many crash points the process is killed. Those of `crash_kinds` count, or all if that is None."""
+        self.crash_kinds: frozenset[str] | None = None
+        self.crash_loses_power = False
+        self.member: Member
+        self.raft: RaftNode
+        self.intake: Intake
+        self._folder: StorageFolder
+        self._start_ns: int
+        self._scheduler = scheduler
+        self._random = random.Random(f"{seed}/{machine}")  # noqa: S311 (repeatable numbers are wanted)
+        self.wall_clock_ahead_ns = self._random.randrange(-MAX_CLOCK_ERROR_NS, MAX_CLOCK_ERROR_NS)
+        drift = settings.clock_drift
+        self.clock_rate = 1.0 + self._random.uniform(-drift, drift)
+        self._all_was_durable = False
+        self._forget_process()
+        self._renew_disk()
+
+    def _forget_process(self) -> None:
+        """Resets everything that belongs to one process."""
+        self.is_paused = False
+        self.is_blocked = False
+        """Its loop writes a batch, and does nothing else until that is on the disk."""
+        self.applied: list[tuple[int, bytes]] = []
+        """Entries that the current process applied itself. Earlier ones came with its files or a snapshot."""
+        self.restored_at: list[int] = []
+        """Indexes of the snapshots that the present process took from a peer."""
+        self.failure: RaftbookError | None = None
+        """Why the last process ended by itself, or would not start."""
+        self.waiting: dict[tuple[str, int], Callable[[Execution], None]] = {}
+        """Clients that wait for the execution of a dot at the present process."""
+        self._backlog: deque[Callable[[], object]] = deque()
+        self.connected_at: dict[str, float] = {}
+        """By peer, when the newest connection came about."""
+        self._step_scheduled = False
+        self._is_open = False
+
+    def _renew_disk(self) -> None:
+        self.disk = SimulatedDisk()
+        self.disk.on_operation = lambda operation, _name: self.crash_point(operation)
+
+    # How it stands.
+
+    @property
+    def journal(self) -> Journal:
+        return self.journals[self.disk]
+
+    @property
+    def status(self) -> LogStatus:
+        return self.member.status
+
+    @property
+    def state(self) -> StateMachine:
+        """It outlives its process here."""
+        return self.member.state if hasattr(self, "member") else StateMachine()
+
+    @property
+    def is_silent(self) -> bool:
+        """Its process is stopped, or its loop waits for a disk that hangs."""
+        return self.is_paused or (self.is_blocked and self.is_disk_stalled)
+
+    @property
+    def leads(self) -> bool:
+        return self.is_running and self.raft.leads
+
+    @property
+    def is_voter(self) -> bool:
+        return self.raft.is_voter
+
+    @property
+    def has_kept_its_vote(self) -> bool:
+        """Its process began with a vote, and was never a learner."""
+        return self._folder.is_voter and not self.raft.is_old_copy
+
+    @property
+    def is_durably_trusted(self) -> bool:
+        """It may vote and has a log, and a loss of power would not change that."""
+        wal = self._folder.wal
+        return self.raft.is_trusted and wal.durable_index > 0 and wal.durable_position >= wal.position
+
+    @property
+    def has_work_left(self) -> bool:
+        """Whether one of its own submissions has not been executed, or another could be the next of its origin.
+
+        If a submission was lost with its node, later ones of the same origin are never executed. They were `pending`.
+        """
+        if self.state.exchange.watermarks.get(self.member.origin, 0) != self.intake.last_sequence:
+            return True
+        pending, watermarks = self.intake.state()
+        return any(watermarks.get(origin, 0) + 1 in items for origin, items in pending.items())
+
+    def hello(self, peer: Machine) -> Hello:
+        """What it says to `peer`."""
+        version = min(self.protocol_version, peer.protocol_version)
+        return Hello(version, CLUSTER_NAME, self.node_id, self._start_ns, self.member.identity.is_fresh, 1)
+
+    def clock(self) -> float:
+        """Its monotonic clock, which may run too fast or too slow."""
+        return self._scheduler.now * self.clock_rate
+
+    def wall_clock_ns(self) -> int:
+        return self._scheduler.time_ns + self.wall_clock_ahead_ns
+
+    # What happens to it. node.py says what follows.
+
+    def run(self, action: Callable[[], object]) -> None:
+        """Something happens to the process, now or when it is resumed."""
+        if not self.is_running:
+            return
+        if self.is_paused or self.is_blocked:
+            self._backlog.append(action)
+        else:
+            self._guard(action)
+
+    def later(self, delay_s: float, action: Callable[[], None]) -> None:
+        """An action of the present process."""
+        life = self.life
+
+        def act() -> None:
+            if self.life == life:
+                self.run(action)
+
+        self._scheduler.after(delay_s, act)
+
+    def schedule_step(self) -> None:
+        if not self._step_scheduled:
+            self._step_scheduled = True
+            self.later(0.0, self._step)
+
+    def replica_apply(self, replica: StateReplica, index: int, entry: bytes) -> None:
+        """Tests replace this to make applying fail, or slow."""
+        replica.apply(index, entry)
+
+    @abstractmethod
+    def block(self, duration_s: float, then: Callable[[], None]) -> None: ...
+
+    @abstractmethod
+    def on_connected(self, peer: str, hello: Hello) -> None: ...
+
+    @abstractmethod
+    def on_foreign(self, peer: Machine, reason: str) -> None: ...
+
+    @abstractmethod
+    def on_disconnected(self, peer: str) -> None: ...
+
+    @abstractmethod
+    def on_message(self, peer: str, message: Message) -> None: ...
+
+    @abstractmethod
+    def crash_point(self, kind: str) -> None: ...
+
+    @abstractmethod
+    def note(self, line: str) -> None: ...
+
+    @abstractmethod
+    def _guard(self, action: Callable[[], object]) -> None: ...
+
+    @abstractmethod
+    def _step(self) -> None: ...

@@ -1,0 +1,259 @@
+"""A network in virtual time that delays, stalls, breaks and loses as TCP does.
+
+A link of two nodes carries one connection at a time. Messages of one direction arrive in order. A *cut* direction
+stalls: what is under way waits and arrives after the heal, unless the connection breaks before, which it does when an
+end has heard nothing for `IDLE_TIMEOUT_S`. A *broken* connection loses what is under way; each end learns of it in its
+own time, and may send into the void until then. Afterwards the nodes connect again, with new greetings. A direction on
+which too many messages wait breaks the connection: the receiver reads too slowly.
+
+Links are between machines. A machine has the name of its node, unless an accident has left two with one node id. Then a
+peer talks to the process that started last, as the transport does.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from random import Random
+from typing import Final
+
+from raftbook.cluster.replication.network.binding import why_apart
+from raftbook.cluster.replication.network.messages import CLUSTER_ID_VERSION, Hello, Message
+from raftbook.trials.simulation.world.machine import Machine
+from raftbook.trials.simulation.world.scheduler import Scheduler
+
+IDLE_TIMEOUT_S: Final = 2.0
+REDIAL_S: Final = (0.05, 0.5)
+
+
+@dataclass(slots=True, eq=False)
+class _Connection:
+    """`up` holds the ends that were told of it and not yet of its end."""
+
+    ends: tuple[str, str]
+    waiting: dict[str, deque[tuple[float, Message]]]
+    """By receiver: (arrival, message), in the order of sending."""
+    up: set[str] = field(default_factory=set)
+    is_broken: bool = False
+
+
+class SimulatedNetwork:
+    def __init__(self, scheduler: Scheduler, random_source: Random, delay_s: tuple[float, float]) -> None:
+        self.delay_s = delay_s
+        self.link_delay_s: dict[tuple[str, str], tuple[float, float]] = {}
+        """By (sender, receiver), where a direction is slower than the rest."""
+        self.max_waiting_messages = 10_000
+        """On the way in one direction; one more, and the connection breaks."""
+        self.messages_sent = 0
+        self.twins_refused = 0
+        self.message_filter: Callable[[str, str, Message], bool] | None = None
+        """(sender, receiver, message) -> whether to let it pass; for tests that lose single messages."""
+        self._scheduler = scheduler
+        self._random = random_source
+        self._nodes: dict[str, Machine] = {}
+        self._connections: dict[tuple[str, str], _Connection] = {}
+        self._links: dict[str, dict[str, _Connection]] = {}
+        """By machine and id of the peer, the connections that are up at that end."""
+        self._cut: set[tuple[str, str]] = set()
+
+    def add(self, node: Machine) -> None:
+        for other in self._nodes.values():
+            if other.node_id != node.node_id:
+                self._redial(_pair(node.machine, other.machine))
+        self._nodes[node.machine] = node
+        self._links[node.machine] = {}
+
+    # What a node asks for.
+
+    def connected(self, node_id: str) -> tuple[str, ...]:
+        """The peers that it can send to, sorted."""
+        return tuple(sorted(self._links[node_id]))
+
+    def machine_of(self, peer: str, seen_from: str) -> str:
+        """Where a peer that is connected runs."""
+        return _other(self._links[seen_from][peer].ends, seen_from)
+
+    def send(self, sender: str, peer: str, message: Message) -> bool:
+        connection = self._links[sender].get(peer)
+        if connection is None:
+            return False
+        receiver = _other(connection.ends, sender)
+        self.messages_sent += 1
+        if self.message_filter is not None and not self.message_filter(sender, receiver, message):
+            return True
+        waiting = connection.waiting[receiver]
+        if len(waiting) >= self.max_waiting_messages:
+            self._break(connection, 0.05)
+            return False
+        delay_s = self.link_delay_s.get((sender, receiver), self.delay_s)
+        arrival = self._scheduler.now + self._random.uniform(*delay_s)
+        if waiting:
+            arrival = max(arrival, waiting[-1][0])
+        waiting.append((arrival, message))
+        self._scheduler.after(arrival - self._scheduler.now, lambda: self._deliver(connection, sender, receiver))
+        return True
+
+    def reaching(self, node_id: str) -> list[str]:
+        """The peers that can hear this node and be heard by it."""
+        links = sorted(self._links[node_id].items())
+        return [peer for peer, connection in links if len(connection.up) == 2 and self.may_hear(*connection.ends)]
+
+    def may_hear(self, one: str, other: str) -> bool:
+        """Both processes run, and no direction between them is cut."""
+        are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_silent for end in (one, other))
+        return are_awake and (one, other) not in self._cut and (other, one) not in self._cut
+
+    # What a test does.
+
+    def cut(self, sender: str, receiver: str) -> None:
+        """Nothing passes from `sender` to `receiver`, until `heal`."""
+        if (sender, receiver) not in self._cut:
+            self._cut.add((sender, receiver))
+            connection = self._connections.get(_pair(sender, receiver))
+            timeout_s = IDLE_TIMEOUT_S + self._random.uniform(0.0, 0.5)
+
+            def time_out() -> None:
+                if connection is not None and (sender, receiver) in self._cut:
+                    self._break(connection, 0.5)
+
+            self._scheduler.after(timeout_s, time_out)
+
+    def heal(self, sender: str, receiver: str) -> None:
+        if (sender, receiver) in self._cut:
+            self._cut.discard((sender, receiver))
+            connection = self._connections.get(_pair(sender, receiver))
+            if connection is not None:
+                self._deliver(connection, sender, receiver)
+
+    def cut_off(self, node_id: str, *others: str) -> None:
+        """Cut both directions between `node_id` and `others`, without which all."""
+        for other in others or [other for other in self._nodes if other != node_id]:
+            self.cut(node_id, other)
+            self.cut(other, node_id)
+
+    def heal_all(self) -> None:
+        for sender, receiver in sorted(self._cut):
+            self.heal(sender, receiver)
+
+    @property
+    def is_whole(self) -> bool:
+        return not self._cut
+
+    def break_connection(self, first: str, second: str, *, within_s: float = 0.5) -> None:
+        """What is under way is lost but for a part; the ends learn of it within `within_s`."""
+        connection = self._connections.get(_pair(first, second))
+        if connection is not None:
+            self._break(connection, within_s)
+
+    def node_died(self, node_id: str, *, silently: bool) -> None:
+        """Peers learn at once that a process died, but of a machine only because it is silent."""
+        self._links[node_id].clear()
+        for connection in self._connections.values():
+            if node_id in connection.ends:
+                connection.up.discard(node_id)
+                self._break(connection, 0.02, after_s=IDLE_TIMEOUT_S if silently else 0.0)
+
+    def silence(self, node_id: str) -> None:
+        """The node has said nothing for a while: whoever is connected to it gives up."""
+        for connection in self._connections.values():
+            if node_id in connection.ends:
+                self._break(connection, 0.1)
+
+    # What the network does.
+
+    def _redial(self, pair: tuple[str, str]) -> None:
+        self._scheduler.after(self._random.uniform(*REDIAL_S), lambda: self._dial(pair))
+
+    def _dial(self, pair: tuple[str, str]) -> None:
+        if pair in self._connections:
+            return
+        nodes = [self._nodes[machine] for machine in pair]
+        if not self.may_hear(*pair) or self._runs_twice(*nodes) or self._runs_twice(*nodes[::-1]) or _are_apart(*nodes):
+            self._redial(pair)
+            return
+        connection = self._connections[pair] = _Connection(pair, waiting={node_id: deque() for node_id in pair})
+        for node, other in (nodes, nodes[::-1]):
+            self._later(node, self.delay_s, partial(self._connect, connection, node, other.hello(node)))
+
+    def _runs_twice(self, node: Machine, peer: Machine) -> bool:
+        """Whether `peer` is connected to a process with the id of `node` that has started later."""
+        if node.node_id not in self._links[peer.machine]:
+            return False
+        is_older = node.hello(peer).start < self._nodes[self.machine_of(node.node_id, peer.machine)].hello(peer).start
+        self.twins_refused += is_older
+        return is_older
+
+    def _later(self, node: Machine, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
+        """It happens to the node's process."""
+        self._scheduler.after(self._random.uniform(*delay_s), lambda: node.run(action))
+
+    def _connect(self, connection: _Connection, node: Machine, hello: Hello) -> None:
+        if not connection.is_broken:
+            earlier = self._links[node.machine].get(hello.node_id)
+            if earlier is not None:
+                self._break(earlier, 0.05)
+                self._end(earlier, node.machine)
+            connection.up.add(node.machine)
+            self._links[node.machine][hello.node_id] = connection
+            node.on_connected(hello.node_id, hello)
+            self._deliver(connection, _other(connection.ends, node.machine), node.machine)
+
+    def _deliver(self, connection: _Connection, sender: str, receiver: str) -> None:
+        """Hand over what has arrived."""
+        if (sender, receiver) in self._cut or receiver not in connection.up:
+            return
+        waiting = connection.waiting[receiver]
+        while waiting and waiting[0][0] <= self._scheduler.now:
+            message = waiting.popleft()[1]
+
+            def receive(message: Message = message) -> None:
+                if receiver in connection.up:
+                    self._nodes[receiver].on_message(self._nodes[sender].node_id, message)
+
+            self._nodes[receiver].run(receive)
+
+    def _break(self, connection: _Connection, within_s: float, *, after_s: float = 0.0) -> None:
+        if connection.is_broken:
+            return
+        connection.is_broken = True
+        for node_id in connection.ends:
+            delay_s = (after_s, after_s + within_s)
+            self._later(self._nodes[node_id], delay_s, partial(self._end, connection, node_id))
+        self._scheduler.after(after_s + within_s, lambda: self._forget(connection))
+
+    def _end(self, connection: _Connection, node_id: str) -> None:
+        if node_id in connection.up:
+            connection.up.discard(node_id)
+            peer = self._nodes[_other(connection.ends, node_id)].node_id
+            del self._links[node_id][peer]
+            self._nodes[node_id].on_disconnected(peer)
+
+    def _forget(self, connection: _Connection) -> None:
+        if connection.up:
+            self._scheduler.after(REDIAL_S[0], lambda: self._forget(connection))
+            return
+        del self._connections[connection.ends]
+        self._redial(connection.ends)
+
+
+def _are_apart(one: Machine, other: Machine) -> bool:
+    """Whether the handshake shows that they belong to two clusters. Both are told so."""
+    has_ids = min(one.protocol_version, other.protocol_version) >= CLUSTER_ID_VERSION
+    for node, peer in ((one, other), (other, one)):
+        notice = peer.member.identity.notice if has_ids else None
+        reason = why_apart(node.node_id, node.member.identity.notice, peer.node_id, notice)
+        if reason is not None:
+            one.run(partial(one.on_foreign, other, reason))
+            other.run(partial(other.on_foreign, one, reason))
+            return True
+    return False
+
+
+def _pair(first: str, second: str) -> tuple[str, str]:
+    return (first, second) if first < second else (second, first)
+
+
+def _other(pair: tuple[str, str], node_id: str) -> str:
+    return pair[1] if pair[0] == node_id else pair[0]

@@ -1,0 +1,126 @@
+"""Executes the whole log of a cluster again, and judges by it what the nodes and their clients were told.
+
+The log goes through the engine, which must give the digests and states of the nodes again, and the answers of their
+clients. One command after the other, it also goes through the naive engine, which follows the matching rules alone.
+Both must tell the same events, and end with the same books, orders, balances and positions. Both must
+write the same tape, and a mirror must follow it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from itertools import zip_longest
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from raftbook.engine import Event, Exchange, Execution, Rejection
+from raftbook.errors import TapeError
+from raftbook.state_machine import StateMachine
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import encode_books
+from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.vocabulary import decode_entry
+from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.types import TAPE_LEVEL
+
+
+class InvariantError(AssertionError):
+    """Something that must always hold does not."""
+
+
+def require(holds: object, message: str) -> None:
+    if not holds:
+        raise InvariantError(message)
+
+
+class Decided(NamedTuple):
+    """An entry that was applied. `entry` is None for a leader's no-op, a list of `voters` and a `cluster_id`."""
+
+    term: int
+    entry: bytes | None
+    voters: tuple[str, ...] | None = None
+    cluster_id: str | None = None
+
+
+def replay(
+    log: Mapping[int, Decided],
+    digests: Mapping[int, bytes],
+    answers: Iterable[Execution],
+    states: Mapping[str, StateMachine],
+    closed_orders_kept: int,
+) -> Counter[str]:
+    """How often each event happened, and each kind of step of a schedule.
+
+    `digests` are by index; `states` are those of the nodes at the end of the log.
+
+    O(log x orders known), because of the naive engine.
+    """
+    state, naive = StateMachine(), NaiveExchange(closed_orders_kept)
+    state.exchange = Exchange(closed_orders_kept=closed_orders_kept)
+    executions: dict[tuple[str, int], Execution] = {}
+    events: Counter[str] = Counter()
+    mirror: Mirror | None = None
+    for index, (_, raw_entry, voters, cluster_id) in sorted(log.items()):
+        if raw_entry is None:
+            state.advance(index, voters, cluster_id)
+            continue
+        entry = decode_entry(raw_entry)
+        expected = [] if entry is None else naive.apply(index, entry)
+        applied = state.apply(index, raw_entry)
+        for seen, serial in zip_longest(applied, expected):
+            if seen is None or _without_words(seen) != serial:
+                raise InvariantError(f"serial execution has another result at {index}\nseen: {seen}\nserial: {serial}")
+            executions[seen.origin, seen.sequence] = seen
+            events.update(map(_name, seen.events))
+        require(entry is None or applied.tape == naive.tape_bytes(), f"serial execution has another tape at {index}")
+        mirror = followed(mirror, state.exchange, applied)
+        same = digests.get(index, state.chain_digest) == state.chain_digest
+        require(same, f"the nodes had another digest at {index} than the log gives")
+    for answer in answers:
+        result = executions.get((answer.origin, answer.sequence))
+        if answer != result:
+            raise InvariantError(f"a client was told something else than the log says\ntold: {answer}\nlog: {result}")
+    snapshot = state.to_snapshot()
+    for node_id, other in states.items():
+        require(other.to_snapshot() == snapshot, f"{node_id} has another state than the log gives")
+    _compare(state.exchange, naive)
+    require(mirror is None or encode_books(mirror.exchange) == encode_books(state.exchange), "a mirror has other books")
+    events.update({f"step: {step.name.lower()}": count for step, count in naive.steps_taken.items()})
+    return events
+
+
+def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:
+    """The mirror after the exchange's latest entry. It begins as soon as the exchange has a tape."""
+    try:
+        if mirror is None and exchange.feature_level >= TAPE_LEVEL:
+            return Mirror(encode_books(exchange), exchange.log_index, exchange.time)
+        if mirror is not None and result.tape:
+            mirror.apply(result.log_index, result.timestamp, result.tape)
+    except TapeError as error:
+        raise InvariantError(f"a mirror raises a false alarm: {error}") from error
+    return mirror
+
+
+def _without_words(execution: Execution) -> Execution:
+    """The naive engine explains nothing."""
+    events = (replace(event, detail=None) if isinstance(event, Rejection) else event for event in execution.events)
+    return execution.replaced(events=tuple(events))
+
+
+def _name(event: Event) -> str:
+    reason = getattr(event, "reason", None)
+    return event.kind.label if reason is None else f"{event.kind.label}: {reason}"
+
+
+def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
+    instruments = {symbol: book.instrument for symbol, book in naive.books.items()}
+    require(exchange.instruments == instruments, "serial execution ends with other instruments")
+    for symbol, book in naive.books.items():
+        require(exchange.statuses[symbol] is book.status, f"serial execution ends with {symbol} {book.status.label}")
+        require(exchange.level3(symbol) == book.level3(), f"serial execution ends with another book of {symbol}")
+    orders = naive.all_orders(open_only=False)
+    require(exchange.orders(open_only=False) == orders, "serial execution ends with other orders")
+    require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
+    require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")

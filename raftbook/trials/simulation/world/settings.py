@@ -1,0 +1,49 @@
+"""What a seed or a test chooses about a cluster."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftbook.cluster.intake import IntakeLimits
+from raftbook.cluster.replication.network.messages import Release
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.sequencer import SequencerLimits
+from raftbook.cluster.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
+
+FAST_SYNCS_S: Final = (0.0001, 0.001)
+"""A `sync_s` with which a node's loop writes small batches itself. With the default, it never does."""
+
+
+class ClusterSettings(NamedTuple):
+    member_count: int = 3
+    raft: RaftSettings = RaftSettings()
+    delay_s: tuple[float, float] = (0.0005, 0.003)
+    """Of a message, from one node to another."""
+    sync_s: tuple[float, float] = (0.001, 0.006)
+    """Of writing and syncing a batch."""
+    longest_installation_s: float = 0.0
+    """The longest time that it takes to prepare a snapshot from a peer."""
+    snapshot_entries: int = 10**9
+    retain_entries: int = 5
+    snapshot_log_bytes: int = 1 << 50
+    retain_log_bytes: int = 1 << 50
+    timers_late_s: float = 0.01
+    """Timers come late by up to so much."""
+    sequencer: SequencerLimits = SequencerLimits()
+    intake: IntakeLimits = IntakeLimits()
+    founding_commands: tuple[bytes, ...] = ()
+    founders: tuple[bytes, ...] = ()
+    segment_size_bytes: int = SEGMENT_SIZE_BYTES
+    storage_margin_bytes: int = 4_000
+    release: Release = Release("simulated", NEWEST_LEVEL)
+    cluster_id: str | None = None
+    zeros_bytes: int = 0
+    earlier_releases: int = 0
+    """So many nodes begin with a release that does not know the newest feature level."""
+    earlier_level: int = 1
+    """The newest that this release knows."""
+    closed_orders_kept: int = CLOSED_ORDERS_KEPT
+    """The limits on the reports of FIX sessions are multiples of it."""
+    clock_drift: float = 0.0
+    """Monotonic clocks run too fast or too slow by up to this share."""

@@ -1,0 +1,104 @@
+"""[[keys]]: the founding keys of a cluster, which become the first commands of its log."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raftbook.cluster.config.checks import check_founding_admin
+from raftbook.cluster.config.cluster_file import dumps, parse_config
+from raftbook.cluster.node.service import member_settings
+from raftbook.errors import ConfigError
+from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.commands import AddInstrument, CreateKey
+from raftbook.vocabulary.types import Role
+
+if TYPE_CHECKING:
+    from raftbook.cluster.config.cluster import Config
+
+PUBLIC_KEY = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
+OTHER_PUBLIC_KEY = "21qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
+CLUSTER = """
+[cluster]
+name = "tiny"
+[[nodes]]
+id = "n1"
+peer_address = "127.0.0.1:7101"
+api_address = "127.0.0.1:8101"
+[[instruments]]
+symbol = "ACME"
+price_decimals = 2
+tick_size = "0.01"
+lot_size = "1"
+"""
+
+
+def parse(*tables: str) -> Config:
+    return parse_config(CLUSTER + "\n".join(tables), file="tiny.toml", environ={})
+
+
+def table(**changes: str) -> str:
+    """A [[keys]] table; values are TOML, `None` leaves one out."""
+    keys = {
+        "id": '"operator"',
+        "name": '"ops@example.com"',
+        "role": '"admin"',
+        "accounts": '["*"]',
+        "public_key": f'"{PUBLIC_KEY}"',
+    } | changes
+    return "\n".join(["[[keys]]", *(f"{name} = {value}" for name, value in keys.items() if value is not None)])
+
+
+TRADE = {"id": '"trader01"', "role": '"trade"', "public_key": f'"{OTHER_PUBLIC_KEY}"'}
+
+
+def test_founding_keys_follow_the_instruments_in_the_log():
+    config = parse(table(accounts=None), table(**TRADE, accounts='["bob", "alice"]'))
+    assert [decode_command(raw) for raw in member_settings(config).founding_commands] == [
+        *config.instruments,
+        CreateKey("operator", "ops@example.com", Role.ADMIN, ("*",), PUBLIC_KEY),
+        CreateKey("trader01", "ops@example.com", Role.TRADE, ("alice", "bob"), OTHER_PUBLIC_KEY),
+    ]
+    assert isinstance(decode_command(member_settings(config).founding_commands[0]), AddInstrument)
+    assert parse_config(dumps(config), file="again.toml", environ={}) == config
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"id": '"SHORT"'}, "key_id: 'SHORT' is not valid; expected a string of 8 to 32 of a-z 0-9"),
+        ({"id": None}, "key_id: missing; expected a string"),
+        ({"name": '"o ps"'}, "name: 'o ps' is not valid; expected a string of 1 to 64 of A-Z a-z 0-9 . _ : @ -"),
+        ({"role": '"king"'}, "role: unknown value 'king'; expected read, trade or admin"),
+        ({"public_key": '"short"'}, "public_key: 'short' is not valid; expected 43 characters"),
+        ({"accounts": '"alice"'}, "accounts: got str; expected an array"),
+        ({"accounts": '["al ice"]'}, "accounts: 'al ice' is not a valid identifier"),
+        ({"accounts": '["alice"]'}, "an admin key is for all accounts; correct it there"),
+        ({"role": '"trade"', "accounts": "[]"}, "a trade key needs at least one account"),
+        ({"role": '"read"', "accounts": '["*", "alice"]'}, "accounts: '*' is not a valid identifier"),
+        ({"role": '"read"', "accounts": '["a", "a"]'}, "accounts: 'a' is given more than once"),
+        ({"role": '"read"', "accounts": str(list("abcdefghi"))}, "accounts: 9 accounts are given; expected an array"),
+        ({"secret": '"x"'}, "'secret': unknown field"),
+    ],
+)
+def test_a_key_that_could_not_be_created_is_refused_where_it_stands(changes, message):
+    with pytest.raises(ConfigError) as caught:
+        parse(table(**changes))
+    assert f"tiny.toml: [[keys]] no. 1: {message}" in str(caught.value)
+
+
+@pytest.mark.parametrize("changes", [{"id": '"operator"'}, {"public_key": f'"{PUBLIC_KEY}"'}])
+def test_each_key_is_there_once(changes):
+    with pytest.raises(ConfigError) as caught:
+        parse(table(), table(**TRADE | {"accounts": '["a"]'} | changes))
+    assert "[[keys]] no. 2: another key has this id or this public key" in str(caught.value)
+
+
+def test_a_node_that_requires_keys_starts_only_where_somebody_may_make_them():
+    secured = "[security]\nrequire_keys = true\n"
+    check_founding_admin(parse(), "n1")
+    check_founding_admin(parse(secured, table()), "n1")
+    for tables in ((), (table(**TRADE, accounts='["a"]'),)):
+        with pytest.raises(ConfigError, match=r"raftbook account create NAME --role admin --offline"):
+            check_founding_admin(parse(secured, *tables), "n1")

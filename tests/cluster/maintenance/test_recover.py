@@ -1,0 +1,95 @@
+"""`raftbook node recover`: a node gets the only vote, unless it runs or its files are no good."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.maintenance.repair import vote_alone
+from raftbook.cluster.offline import StoredNode
+from raftbook.cluster.replication.network.messages import Binding
+from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
+from tests.cluster.offline.written_node import ACME, WrittenNode
+from tests.support.single_node import single_node
+
+THREE = load_config("local-3", {})
+THREE = replace(THREE, nodes=tuple(replace(node, peer_address="127.0.0.1:1") for node in THREE.nodes))
+"""Nobody answers at these addresses."""
+
+
+@pytest.fixture
+def node(tmp_path):
+    """n1 of three founders, with the entries 1 to 5."""
+    node = WrittenNode(tmp_path / "n1")
+    node.enter(ACME)
+    node.enter_orders(4)
+    yield node
+    node.close()
+
+
+def lists_of_voters(node):
+    with StoredNode.open(node.folder) as stored:
+        return [(entry.log_index, entry.term, entry.voters) for entry in stored.entries() if entry.voters]
+
+
+def test_the_only_vote_is_an_entry_of_a_new_term(node, tmp_path):
+    node.close()
+    assert vote_alone(THREE, "n1", tmp_path, accept_loss=False) == (5, None)
+    assert lists_of_voters(node) == []
+    assert vote_alone(THREE, "n1", tmp_path, accept_loss=True).last_index == 5
+    assert lists_of_voters(node) == [(6, 2, ("n1",))]
+
+
+def test_each_recovery_makes_a_new_id_and_remembers_the_old_one(node, tmp_path):
+    node.close()
+    first, second = (vote_alone(THREE, "n1", tmp_path, accept_loss=True).cluster_id for _ in range(2))
+    assert first != second
+    with StoredNode.open(node.folder) as stored:
+        assert stored.binding == Binding(second, 7, is_recovered=True, earlier_ids=(first,))
+        assert stored.known_committed_index == 7
+
+
+def test_a_running_node_is_refused(node, tmp_path):
+    with pytest.raises(DataFolderError, match="in use by another process"):
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+
+
+def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
+    node.log.record_voter(False)
+    node.flush()
+    node.close()
+    with pytest.raises(DataFolderError, match="n1 was still catching up"):
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+    assert lists_of_voters(node) == []
+
+
+async def test_a_node_that_refuses_the_inquiry_is_not_said_to_have_a_log(node, tmp_path):
+    node.close()
+    async with single_node(tmp_path / "other") as of_another_name:
+        address = of_another_name.config.nodes[0].peer_address
+        n1, n2, n3 = THREE.nodes
+        config = replace(THREE, nodes=(n1, replace(n2, peer_address=address), n3))
+        with pytest.raises(MajorityNeededError, match=f"may belong to another cluster: n2 at {address}") as refused:
+            await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
+    assert "have their logs" not in str(refused.value)
+    assert lists_of_voters(node) == []
+
+
+def test_a_damaged_log_is_refused(node, tmp_path):
+    node.close()
+    segment = node.path("log")
+    raw = bytearray(segment.read_bytes())
+    raw[len(raw) // 2] ^= 0x01
+    segment.write_bytes(raw)
+    with pytest.raises(DamagedLogError, match="recover another node, or restore a backup"):
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+    assert segment.read_bytes() == raw
+
+
+def test_a_missing_folder_is_not_created(tmp_path):
+    with pytest.raises(DataFolderError, match="there is no folder"):
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+    assert not (tmp_path / "n1").exists()

@@ -1,0 +1,322 @@
+"""A cluster knows its own nodes by its id. Without one, a node still keeps what it knew to be committed."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from raftbook.basics.file_names import REBUILT_NAME
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_id, why_apart
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    Binding,
+    ClusterNotice,
+    IntakeDelta,
+    RawRunMessage,
+    SnapshotChunk,
+)
+from raftbook.errors import DataFolderError, LogConflictError, ProtocolError
+from raftbook.state_machine import StateMachine
+from raftbook.trials.simulation.accident_checks import AccidentChecks
+from raftbook.trials.simulation.faults import add_node
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.machine import CLUSTER_NAME
+from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.commands import RaiseLevel, Tick
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+A, B = "a" * 32, "b" * 32
+
+
+def make_cluster(member_count=3, *, has_id=True, **settings):
+    founders = tuple(encode_command(add_node(f"n{number + 1}", is_voter=True)) for number in range(member_count))
+    earlier = {} if has_id else {"earlier_releases": 9, "earlier_level": ID_LEVEL - 1}
+    settings = ClusterSettings(member_count=member_count, founders=founders, **earlier, **settings)
+    return SimulatedCluster(seed=2, settings=settings, checks=AccidentChecks)
+
+
+def trade(cluster, count, *among):
+    """Has so many commands executed, each in an entry of its own. Then all nodes write down that they are committed."""
+    leader = cluster.wait_for_leader(*among)
+    cluster.wait(lambda: leader.member.is_ready)
+    for _ in range(count):
+        leader.run(lambda: leader.enter([Tick()]))
+        cluster.wait(lambda: not leader.has_work_left)
+    cluster.run_for(1.0)
+
+
+def ids_of(nodes):
+    return {node.member.identity.cluster_id for node in nodes}
+
+
+def empty(*nodes):
+    for node in nodes:
+        if node.is_running:
+            node.kill()
+        node.wipe()
+    for node in nodes:
+        node.start()
+
+
+def recover(node):
+    node.kill()
+    folder = StorageFolder(node.disk, CLUSTER_NAME, node.node_id, 1)
+    folder.begin_anew(new_cluster_id(Random(1)), (node.node_id,))
+    node.start()
+
+
+@pytest.mark.parametrize(
+    ("binding", "commit_index", "words"),
+    [
+        (Binding(A, 3), 9, None),
+        (Binding(B, 3), 9, "they share nothing but the name"),
+        (None, 2, None),
+        (None, 3, "a cluster without an id"),
+        (
+            Binding(B, 7, is_recovered=True, earlier_ids=(A,)),
+            9,
+            "node n1 has the log from before node n2 was recovered",
+        ),
+    ],
+)
+def test_both_nodes_come_to_the_same_answer(binding, commit_index, words):
+    ours, theirs = ClusterNotice(Binding(A, 3), 9), ClusterNotice(binding, commit_index)
+    for reason in (why_apart("n1", ours, "n2", theirs), why_apart("n2", theirs, "n1", ours)):
+        assert reason is None if words is None else words in reason
+
+
+def test_the_id_is_in_the_log_in_snapshots_and_in_each_folder():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        (cluster_id,) = ids_of(cluster.running)
+        for node in cluster.running:
+            assert cluster_id.encode() in node.journal.command_at(3)
+            assert StateMachine.from_snapshot(node.state.to_snapshot()).cluster_id == cluster_id
+            node.lose_power()
+            assert StorageFolder(node.disk, CLUSTER_NAME, node.node_id, 1).binding.cluster_id == cluster_id
+
+
+def test_an_id_that_was_not_committed_binds_nobody():
+    with make_cluster() as cluster:
+        first = cluster.wait_for_leader()
+        cluster.wait(lambda: first.journal.last_index == 3)
+        lost = first.journal.command_at(3)
+        cluster.network.message_filter = lambda sender, *_: sender != first.node_id
+        cluster.network.cut_off(first.node_id)
+        first.kill()
+        for other in cluster.others(first):
+            other.restart()
+        trade(cluster, 1)
+        cluster.network.message_filter = None
+        cluster.network.heal_all()
+        first.start()
+        cluster.settle()
+        (cluster_id,) = ids_of(cluster.running)
+        assert cluster_id.encode() not in lost
+
+
+def test_a_running_cluster_gets_its_id_with_the_feature_level():
+    with make_cluster(has_id=False) as cluster:
+        trade(cluster, 3)
+        for node in cluster.running:
+            node.newest_level = NEWEST_LEVEL
+            node.restart()
+            leader = cluster.settle()
+        assert ids_of(cluster.running) == {None}
+        cluster.run_for(0.1)
+        leader.run(lambda: leader.enter([RaiseLevel(ID_LEVEL)]))
+        cluster.run_for(1.0)
+        (cluster_id,) = ids_of(cluster.running)
+        assert cluster_id is not None
+        assert cluster.protocol_errors == 0
+
+
+def test_an_empty_founder_elects_no_survivor_that_may_lack_what_was_acknowledged():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        lagging, first, second = cluster.running
+        cluster.network.cut_off(lagging.node_id)
+        trade(cluster, 3, first.node_id, second.node_id)
+        empty(first, second)
+        cluster.wait(lambda: first.raft.is_trusted)
+        assert first.journal.last_index == 0
+        second.kill()
+        lagging.restart()  # So it cannot remind the founder of what that once had.
+        cluster.network.heal_all()
+        cluster.run_for(10.0)
+        assert not cluster.leaders
+
+
+def test_orders_pass_only_between_nodes_that_both_know_the_id():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        node, peer, _ = cluster.running
+        delta = IntakeDelta((RawRunMessage("elsewhere", 1, (encode_command(Tick()),)),))
+        node.member.received(peer.node_id, ClusterNotice())
+        node.member.received(peer.node_id, delta)
+        assert len(node.member.intake) == 0
+        node.member.received(peer.node_id, peer.member.identity.notice)
+        node.member.received(peer.node_id, delta)
+        assert len(node.member.intake) == 1
+
+
+def test_the_leader_of_a_cluster_without_an_id_stops_no_node_that_has_one():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        leader = cluster.wait_for_leader()
+        node, peer = cluster.others(leader)
+        node.member.received(peer.node_id, ClusterNotice())
+        first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
+        with pytest.raises(ProtocolError, match="leads another cluster of this name"):
+            node.member.received(peer.node_id, first_append)
+
+
+def test_founders_that_are_being_rebuilt_found_nothing():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        survivor, *others = cluster.running
+        survivor.kill()
+        for node in others:
+            node.kill()
+            node.wipe()
+            node.disk.put(REBUILT_NAME, b"")
+            node.start()
+        cluster.run_for(10.0)
+        assert [node.raft.status().role for node in others] == ["learner", "learner"]
+
+
+@pytest.mark.parametrize("snapshot_entries", [10**9, 4])
+@pytest.mark.parametrize("new_commands", [0, 10, 30])
+@pytest.mark.parametrize("has_id", [True, False])
+def test_two_empty_founders_leave_the_survivor_all_that_it_has(has_id, new_commands, snapshot_entries):
+    with make_cluster(has_id=has_id, snapshot_entries=snapshot_entries, retain_entries=2) as cluster:
+        trade(cluster, 10)
+        survivor, *others = cluster.running
+        had = survivor.state.to_snapshot()
+        survivor.kill()
+        empty(*others)
+        trade(cluster, new_commands)
+        survivor.start()
+        cluster.run_for(3.0)
+        if has_id:
+            assert len(cluster.running) == 3
+            assert cluster.network.connected("n1") == ()
+        else:
+            assert len(cluster.running) < 3
+        cluster.network.cut_off("n1")
+        if not survivor.is_running:
+            assert isinstance(survivor.failure, LogConflictError)
+            survivor.start()
+        cluster.run_for(0.5)
+        assert survivor.state.to_snapshot() == had
+
+
+def test_empty_founders_that_reach_a_member_found_nothing():
+    with make_cluster() as cluster:
+        trade(cluster, 3)
+        empty(*cluster.running[1:])
+        cluster.run_for(10.0)
+        assert [node.status.role for node in cluster.running] == ["follower", "learner", "learner"]
+
+
+def test_a_founder_with_an_id_in_its_configuration_founds_nothing_and_opens_no_other_folder():
+    with make_cluster(1) as cluster:
+        trade(cluster, 1)
+        (node,) = cluster.running
+        cluster.settings = cluster.settings._replace(cluster_id=A)
+        node.restart()
+        assert isinstance(node.failure, DataFolderError)
+        empty(node)
+        cluster.run_for(10.0)
+        assert (node.status.role, node.status.last_index) == ("learner", 0)
+
+
+def test_empty_nodes_with_the_old_id_in_their_configuration_join_a_recovered_cluster():
+    with make_cluster() as cluster:
+        trade(cluster, 3)
+        (old_id,) = ids_of(cluster.running)
+        cluster.settings = cluster.settings._replace(cluster_id=old_id)
+        survivor, *others = cluster.running
+        recover(survivor)
+        cluster.run_for(2.0)
+        assert cluster.network.connected("n1") == (), "with their old disks, they are kept out"
+        empty(*others)
+        assert cluster.settle().raft.voters == ("n1", "n2", "n3")
+        assert ids_of(cluster.running) == {survivor.state.cluster_id} != {old_id}
+
+
+def test_a_recovered_node_goes_on_if_it_meets_an_old_node_that_it_has_never_heard_of():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        cluster.network.cut_off("n1")
+        cluster.add_node()
+        cluster.network.cut_off("n1")
+        leader = cluster.wait_for_leader("n2", "n3")
+        leader.run(lambda: leader.enter([add_node("n4")]))
+        trade(cluster, 1, "n2", "n3")
+        recover(cluster.nodes["n1"])
+        cluster.network.heal_all()
+        cluster.run_for(3.0)
+        assert cluster.nodes["n4"].status.commit_index > 0
+        assert cluster.nodes["n1"].leads
+
+
+def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confirmed():
+    with make_cluster(retain_entries=0) as cluster:
+        trade(cluster, 3)
+        leader = cluster.settle()
+        successor, follower = cluster.others(leader)
+        successor.run(successor.take_snapshot)
+        cluster.wait(lambda: successor.status.base_index == follower.status.last_index)
+        sent = []
+        cluster.network.message_filter = lambda _sender, _receiver, message: not sent.append(type(message))
+        leader.run(lambda: leader.raft.hand_over([successor.node_id]))
+        leader.schedule_step()
+        trade(cluster, 1, successor.node_id)
+        assert follower.state.index == successor.state.index
+        assert SnapshotChunk not in sent
+
+
+def test_without_ids_a_node_follows_no_leader_that_its_log_has_removed(monkeypatch):
+    """As after `node recover` of a release without ids."""
+    monkeypatch.setattr(StorageFolder, "bind", lambda *_: None)
+    with make_cluster(has_id=False) as cluster:
+        trade(cluster, 3)
+        survivor = cluster.nodes["n1"]
+        cluster.network.cut_off("n1")
+        recover(survivor)
+        trade(cluster, 3, "n1")
+        for _ in range(3):
+            cluster.wait_for_leader("n2", "n3").restart()
+        trade(cluster, 10, "n2", "n3")
+        old_leader, term = cluster.wait_for_leader("n2", "n3"), survivor.raft.term
+        assert old_leader.raft.term > term
+        cluster.network.message_filter = lambda _, receiver, message: receiver != "n1" or hasattr(message, "entries")
+        cluster.network.heal_all()
+        cluster.wait(lambda: cluster.protocol_errors > 0)
+        assert (survivor.leads, survivor.raft.term) == (True, term)
+
+
+def test_a_node_that_runs_from_an_old_copy_has_no_vote_until_it_has_caught_up():
+    with make_cluster() as cluster:
+        trade(cluster, 3)
+        leader = cluster.settle()
+        copied, lagging = cluster.others(leader)
+        files = copied.disk.contents()
+        cluster.network.cut_off(lagging.node_id, leader.node_id)
+        trade(cluster, 3)
+        leader.kill()
+        copied.kill()
+        copied.wipe()
+        for name, data in files.items():
+            copied.disk.put(name, data)
+        copied.start()
+        cluster.run_for(5.0)
+        assert (copied.status.role, cluster.leaders) == ("learner", [])
+        cluster.network.heal_all()
+        leader.start()
+        cluster.settle()
+        assert copied.state.watermarks[next(iter(cluster.checks.acknowledged)).origin] == 6

@@ -1,0 +1,105 @@
+"""Whose state is right is a question of majority, and nobody is judged at an index that he has not reached."""
+
+from __future__ import annotations
+
+from raftbook.cluster.member.digest_comparison import Claim, Difference, DigestComparison
+
+OF_THREE = ("a", "b", "c")
+OF_FIVE = (*OF_THREE, "d", "e")
+OWN = {index: f"own-{index}" for index in range(100, 201)}
+
+
+def heard(comparison: DigestComparison, peer: str, index: int, digest: str | None = None) -> list[Difference]:
+    comparison.claimed(peer, Claim(index, OWN[index] if digest is None else digest))
+    comparison.review(200, OWN.get)
+    return comparison.differences
+
+
+def test_peers_that_agree_raise_the_index_of_a_majority():
+    comparison = DigestComparison("a")
+    assert comparison.agreed_index(200, OF_FIVE) == 0
+    assert heard(comparison, "b", 150) == []
+    assert comparison.agreed_index(200, OF_FIVE) == 0
+    heard(comparison, "c", 120)
+    assert comparison.agreed_index(200, OF_FIVE) == 120
+    heard(comparison, "d", 180)
+    assert comparison.agreed_index(200, OF_FIVE) == 150
+    heard(comparison, "d", 130)
+    assert comparison.agreed_index(200, OF_FIVE) == 150
+    assert comparison.differences == []
+
+
+def test_a_member_alone_agrees_with_itself():
+    assert DigestComparison("a").agreed_index(17, ("a",)) == 17
+
+
+def test_one_of_three_that_differs_is_the_others_affair():
+    comparison = DigestComparison("a")
+    first = [Difference("b", 150, "own-150", "other")]
+    assert heard(comparison, "b", 150, "other") == first
+    assert not comparison.is_outvoted(OF_THREE)
+    assert heard(comparison, "b", 160, "other") == first
+
+
+def test_a_member_from_which_most_differ_is_outvoted():
+    comparison = DigestComparison("a")
+    heard(comparison, "c", 150, "other")
+    heard(comparison, "b", 140, "other")
+    assert comparison.is_outvoted(OF_THREE)
+    assert [difference.peer for difference in comparison.differences] == ["b", "c"]
+
+    of_five = DigestComparison("a")
+    heard(of_five, "b", 150, "other")
+    heard(of_five, "c", 150, "other")
+    assert not of_five.is_outvoted(OF_FIVE)
+    heard(of_five, "d", 150, "other")
+    assert of_five.is_outvoted(OF_FIVE)
+
+
+def test_a_claim_about_a_later_index_waits_until_that_is_reached_and_is_not_replaced():
+    comparison = DigestComparison("a")
+    comparison.claimed("b", Claim(180, "other"))
+    comparison.review(179, OWN.get)
+    assert comparison.differences == []
+    comparison.claimed("b", Claim(190, OWN[190]))
+    comparison.review(180, OWN.get)
+    assert [difference.log_index for difference in comparison.differences] == [180]
+
+
+def test_a_claim_about_an_index_whose_digest_is_not_held_says_nothing():
+    comparison = DigestComparison("a")
+    assert heard(comparison, "b", 50, "other") == []
+    assert comparison.agreed_index(200, OF_THREE) == 0
+    assert heard(comparison, "b", 150) == []
+    assert comparison.agreed_index(200, OF_THREE) == 150
+
+
+def test_a_peer_without_a_digest_claims_nothing():
+    comparison = DigestComparison("a")
+    assert heard(comparison, "b", 150, "") == []
+    assert comparison.agreed_index(200, OF_THREE) == 0
+
+
+def test_a_peer_that_was_gone_is_judged_anew():
+    comparison = DigestComparison("a")
+    heard(comparison, "b", 150, "other")
+    heard(comparison, "c", 150)
+    comparison.forget("b")
+    comparison.forget("c")
+    assert comparison.differences == []
+    assert comparison.agreed_index(200, OF_THREE) == 0
+    heard(comparison, "b", 160)
+    assert comparison.agreed_index(200, OF_THREE) == 160
+
+
+def test_only_voters_count():
+    comparison = DigestComparison("a")
+    heard(comparison, "b", 150)
+    heard(comparison, "x", 180)
+    assert comparison.agreed_index(200, OF_THREE) == 150
+    assert comparison.agreed_index(200, ("b", "c", "d")) == 0, "an observer's own state is no evidence"
+    assert comparison.agreed_index(200, ("b", "x")) == 150
+    heard(comparison, "c", 150, "other")
+    heard(comparison, "y", 150, "other")
+    assert not comparison.is_outvoted(OF_THREE)
+    assert comparison.is_outvoted(("a", "c", "y"))

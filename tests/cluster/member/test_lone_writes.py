@@ -1,0 +1,190 @@
+"""A node's loop writes a small batch itself, but only while the cluster would survive a disk that hangs just then."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from raftbook.cluster.member.lone_writes import DISTRUST_S, SMALL_BATCH_BYTES
+from raftbook.cluster.replication.network.messages import AppendReply
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
+
+SETTINGS = ClusterSettings(sync_s=FAST_SYNCS_S, delay_s=(0.0001, 0.0002))
+RAFT = SETTINGS.raft
+COMMAND = b"no command, and so refused by every node alike"
+
+
+def make_cluster(**settings) -> SimulatedCluster:
+    return SimulatedCluster(seed=3, settings=SETTINGS._replace(**settings))
+
+
+def order(cluster, leader, command=COMMAND) -> set[str]:
+    """One command is executed at the leader. Returns the nodes whose loops stood still for it."""
+    index, blocked = leader.status.last_index + 1, set()
+
+    def is_done() -> bool:
+        blocked.update(node.node_id for node in cluster.running if node.is_blocked)
+        return leader.raft.applied_index >= index <= min(node.status.durable_index for node in cluster.running)
+
+    cluster.wait(lambda: not any(node.is_blocked for node in cluster.running))
+    leader.submit([command])
+    cluster.wait(is_done)
+    return blocked
+
+
+def warmed_up(cluster):
+    """The leader, after the disks have shown how fast they are."""
+    leader = cluster.settle()
+    for _ in range(20):
+        order(cluster, leader)
+    return leader
+
+
+def test_a_lone_order_costs_each_node_one_write_and_one_sync_and_the_mark_follows_in_a_pause():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        costs = []
+        for _ in range(9):
+            before = [Counter(node.disk.operation_counts) for node in cluster.running]
+            assert order(cluster, leader) == {"n1", "n2", "n3"}
+            costs += [node.disk.operation_counts - old for node, old in zip(cluster.running, before, strict=True)]
+        # Four times a second, a node also writes its commit index down.
+        assert costs.count({"append": 1, "sync": 1}) >= len(costs) - 3
+        assert all(node._folder.wal.lacks_mark for node in cluster.running)
+        cluster.wait(lambda: not any(node._folder.wal.lacks_mark for node in cluster.running), timeout_s=0.06)
+
+
+def test_a_large_batch_is_left_to_the_thread():
+    with make_cluster() as cluster:
+        assert order(cluster, warmed_up(cluster), bytes(SMALL_BATCH_BYTES)) == set()
+
+
+@pytest.mark.parametrize(("members", "down", "on_loop"), [(1, 0, 0), (2, 0, 0), (3, 1, 0), (5, 1, 4), (5, 2, 0)])
+def test_a_node_that_the_cluster_needs_leaves_all_to_the_thread(members, down, on_loop):
+    with make_cluster(member_count=members) as cluster:
+        leader = warmed_up(cluster)
+        for node in cluster.others(leader)[:down]:
+            node.kill()
+        cluster.run_for(1.0)
+        assert len(order(cluster, leader)) == on_loop
+
+
+def test_a_slow_disk_is_left_to_the_thread_until_it_is_fast_again():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        leader.sync_s = (0.008, 0.008)
+        assert [leader.node_id in order(cluster, leader) for _ in range(4)] == [True, True, False, False]
+        leader.sync_s = FAST_SYNCS_S
+        assert [leader.node_id in order(cluster, leader) for _ in range(20)][::19] == [False, True]
+
+
+def test_a_sync_that_nearly_caused_an_election_is_remembered_for_a_minute():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        leader.sync_s = (0.3, 0.3)
+        order(cluster, leader)
+        leader.sync_s = FAST_SYNCS_S
+        assert not any(leader.node_id in order(cluster, leader) for _ in range(100))
+        leader.clock_rate += DISTRUST_S / cluster.scheduler.now
+        leader = cluster.settle()
+        assert order(cluster, leader) == {"n1", "n2", "n3"}
+
+
+def test_a_leader_that_hangs_in_its_own_write_loses_its_place_and_its_entry_is_executed():
+    with make_cluster() as cluster:
+        old = warmed_up(cluster)
+        others = [node.node_id for node in cluster.others(old)]
+        old.stall_disk()
+        dot = old.submit([COMMAND])
+        cluster.wait_for_leader(*others, timeout_s=RAFT.fallback_timeout_s)
+        assert old.is_blocked
+        assert dot in cluster.checks.executed
+        cluster.run_for(5.0)
+        assert old.is_blocked
+        old.resume_disk()
+        assert cluster.settle() is not old
+        cluster.checks.finished()
+
+
+def test_a_follower_that_hangs_in_its_own_write_holds_nobody_up_and_causes_no_election():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        follower, term = cluster.others(leader)[0], leader.raft.term
+        follower.stall_disk()
+        for _ in range(5):
+            dot = leader.submit([COMMAND])
+            cluster.run_for(1.0)
+            assert dot in cluster.checks.executed
+            assert follower.is_blocked
+        follower.resume_disk()
+        assert (cluster.settle(), leader.raft.term) == (leader, term)
+        cluster.checks.finished()
+
+
+def test_nodes_whose_common_disk_pauses_keep_their_leader():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        term = leader.raft.term
+        for node in cluster.running:
+            node.sync_s = (1.1, 1.1) if node is leader else (1.0, 1.0)
+        assert order(cluster, leader) == {"n1", "n2", "n3"}
+        assert (leader.leads, {node.raft.term for node in cluster.running}) == (True, {term})
+
+
+def test_a_follower_confirms_an_entry_before_it_executes_the_one_before(monkeypatch):
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        follower, applied_then = cluster.others(leader)[0], {}
+
+        def note(node, _peer, message):
+            if node is follower and isinstance(message, AppendReply):
+                applied_then.setdefault(message.match_index, follower.raft.applied_index)
+
+        monkeypatch.setattr(cluster.checks, "message_sent", note)
+        for _ in range(10):
+            order(cluster, leader)
+        assert any(applied == index - 2 for index, applied in applied_then.items())
+
+
+@pytest.mark.parametrize(
+    ("command", "free_bytes", "has_zeros"),
+    [(COMMAND, None, True), (bytes(SMALL_BATCH_BYTES), None, False), (COMMAND, 105_000, False)],
+    ids=["small batches", "large batches", "little room"],
+)
+def test_zeros_are_written_for_small_batches_on_a_disk_with_room(command, free_bytes, has_zeros):
+    with make_cluster(zeros_bytes=100_000) as cluster:
+        for node in cluster.running:
+            node.disk.capacity_bytes = free_bytes and free_bytes + SETTINGS.storage_margin_bytes
+        leader = cluster.settle()
+        for _ in range(20):
+            order(cluster, leader, command)
+        assert {node.disk.operation_counts["overwrite"] > 0 for node in cluster.running} == {has_zeros}
+
+
+def test_a_full_disk_is_left_to_the_thread():
+    with make_cluster() as cluster:
+        leader = warmed_up(cluster)
+        follower = cluster.others(leader)[0]
+        follower.disk.capacity_bytes = follower.disk.used_bytes() + 1000
+        cluster.wait(lambda: follower.member.storage_full and not follower.is_blocked)
+        follower._folder.wal.record_voter(voter=True)
+        assert follower.member.lone_writes.take_batch() is None
+
+
+@pytest.mark.parametrize("loses_power", [False, True])
+@pytest.mark.parametrize("crash_in", range(3))
+@pytest.mark.parametrize("zeros_bytes", [0, 5000])
+def test_all_nodes_die_at_the_same_point_of_their_writes_and_lose_nothing(zeros_bytes, crash_in, loses_power):
+    with make_cluster(zeros_bytes=zeros_bytes) as cluster:
+        leader = warmed_up(cluster)
+        for node in cluster.running:
+            node.crash_kinds, node.crash_in = frozenset({"append", "overwrite", "sync"}), crash_in
+            node.crash_loses_power = loses_power
+        leader.submit([COMMAND])
+        cluster.wait(lambda: not cluster.running)
+        for node in cluster.nodes.values():
+            assert node.start()
+        cluster.settle()
+        cluster.checks.finished()

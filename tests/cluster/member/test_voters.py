@@ -1,0 +1,232 @@
+"""The leader brings the voters in line with the nodes in the log; removed nodes stop."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raftbook.cluster.replication.membership import decode_voters
+from raftbook.cluster.replication.network.messages import NodeReport
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError
+from raftbook.trials.simulation.world import invariants
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
+from tests.trials.simulation.test_full_disks import empty, fill
+
+if TYPE_CHECKING:
+    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.vocabulary.commands import Command
+
+
+def add(node_id: str, *, is_voter: bool = False) -> AddNode:
+    return AddNode(node_id, f"{node_id}:7101", f"{node_id}:8101", is_voter=is_voter)
+
+
+def make_cluster(seed: int = 1, member_count: int = 3) -> SimulatedCluster:
+    """A cluster whose log names its nodes."""
+    nodes = [add(f"n{number}", is_voter=True) for number in range(1, member_count + 1)]
+    commands = tuple(encode_command(command) for command in (RaiseLevel(2), *nodes))
+    return SimulatedCluster(seed=seed, settings=ClusterSettings(member_count=member_count, founding_commands=commands))
+
+
+def enter(cluster: SimulatedCluster, *commands: Command) -> None:
+    leader = cluster.wait_for_leader()
+    leader.run(lambda: leader.enter(commands))
+
+
+def wait_for_voters(cluster: SimulatedCluster, *voters: str, timeout_s: float = 5.0) -> None:
+    cluster.wait(lambda: {node.raft.voters for node in cluster.running} == {voters}, timeout_s=timeout_s)
+
+
+def lists_of(node: SimulatedNode) -> list[tuple[str, ...]]:
+    journal = node.journal
+    commands = (journal.command_at(index) for index in range(journal.base_index + 1, journal.last_index + 1))
+    return [voters for voters in map(decode_voters, commands) if voters is not None]
+
+
+def test_a_removal_that_would_leave_no_working_majority_is_refused():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        healthy, dead = cluster.others(leader)
+        dead.kill()
+        cluster.run_for(1.0)
+        for node in (leader, healthy):
+            with pytest.raises(MajorityNeededError, match=f"first bring back or remove {dead.node_id}"):
+                leader.enter([RemoveNode(node.node_id)])
+        enter(cluster, RemoveNode(dead.node_id))
+        wait_for_voters(cluster, *sorted((leader.node_id, healthy.node_id)))
+        enter(cluster, RemoveNode(healthy.node_id))
+        wait_for_voters(cluster, leader.node_id)
+
+
+def test_as_long_as_nobody_joins_or_leaves_the_log_has_no_list():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        cluster.run_for(3.0)
+        assert lists_of(leader) == []
+        assert leader.status.last_index == 2
+
+
+def test_an_observer_reads_who_votes():
+    with make_cluster() as cluster:
+        cluster.settle()
+        enter(cluster, add("n4"))
+        observer = cluster.add_node()
+        cluster.settle()
+        cluster.run_for(1.0)
+        assert observer.status.role == "observer"
+        assert lists_of(observer) == [("n1", "n2", "n3")]
+
+
+def test_a_node_that_is_promoted_votes_as_soon_as_it_has_caught_up():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        enter(cluster, add("n4"), PromoteNode("n4"))
+        cluster.run_for(2.0)
+        assert leader.member.next_voters.reason == "n4 gets its vote when it is connected to the leader"
+        cluster.add_node()
+        wait_for_voters(cluster, "n1", "n2", "n3", "n4", timeout_s=2.0)
+        assert leader.member.next_voters.reason == ""
+        assert {node.status.role for node in cluster.running} == {"leader", "follower"}
+
+
+@pytest.mark.parametrize("who", ["the leader", "a follower", "one that is down"])
+def test_a_node_that_is_removed_loses_its_vote_and_stops(who):
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        removed = leader if who == "the leader" else cluster.others(leader)[0]
+        if who == "one that is down":
+            removed.kill()
+        enter(cluster, RemoveNode(removed.node_id))
+        others = cluster.others(removed)
+        cluster.wait(lambda: all(removed.node_id not in node.raft.voters for node in others))
+        if who == "one that is down":
+            removed.start()
+        cluster.wait(lambda: not removed.is_running)
+        assert isinstance(removed.failure, NodeRemovedError)
+        assert "add-node" in str(removed.failure)
+        assert removed.start(), "it does not know yet that the others know no better"
+        cluster.wait(lambda: not removed.is_running)
+        assert cluster.wait_for_leader() in others
+        assert {*others[0].member.clocks_ahead_s} == {node.node_id for node in others}, "nobody needs its clock"
+
+
+def test_a_dead_machine_is_replaced():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        dead = cluster.others(leader)[0]
+        dead.lose_power()
+        enter(cluster, add("n4", is_voter=True), RemoveNode(dead.node_id))
+        cluster.add_node()
+        rest = sorted({*cluster.nodes} - {dead.node_id})
+        wait_for_voters(cluster, *rest)
+        assert lists_of(leader)[1] == tuple(node for node in rest if node != "n4"), "first the dead one goes"
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_removed_node_may_come_back(is_empty):
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        node = cluster.others(leader)[0]
+        enter(cluster, RemoveNode(node.node_id))
+        cluster.wait(lambda: not node.is_running)
+        if is_empty:
+            node.wipe()
+        enter(cluster, add(node.node_id, is_voter=True))
+        node.start()
+        wait_for_voters(cluster, "n1", "n2", "n3")
+        cluster.settle()
+
+
+def test_a_single_node_grows_to_three():
+    with make_cluster(member_count=1) as cluster:
+        cluster.settle()
+        enter(cluster, add("n2", is_voter=True), add("n3", is_voter=True))
+        cluster.add_node()
+        cluster.add_node()
+        wait_for_voters(cluster, "n1", "n2", "n3")
+        cluster.nodes["n1"].kill()
+        cluster.wait_for_leader("n2", "n3")
+
+
+def test_a_healthy_node_keeps_its_vote_while_the_majority_without_it_has_a_full_disk():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        full, removed = cluster.others(leader)
+        fill(cluster, full)
+        enter(cluster, RemoveNode(removed.node_id))
+        cluster.run_for(2.0)
+        assert "have room on their disks" in leader.member.next_voters.reason
+        cluster.wait_applied(leader.propose(b"entry"), leader.node_id, removed.node_id)
+        empty(cluster, full)
+        wait_for_voters(cluster, *sorted((leader.node_id, full.node_id)))
+
+
+def test_a_node_that_was_removed_and_added_again_while_it_was_away_goes_on():
+    """It reads of its removal before it reads that it was added again, and before it gets a report of the leader."""
+    nodes = [add(f"n{number}", is_voter=True) for number in (1, 2, 3)]
+    settings = ClusterSettings(
+        raft=RaftSettings(append_limit_bytes=600, window_bytes=600),
+        delay_s=(0.02, 0.02),
+        founding_commands=tuple(encode_command(command) for command in (RaiseLevel(2), *nodes)),
+        retain_entries=10**9,
+    )
+    with SimulatedCluster(seed=1, settings=settings) as cluster:
+        leader = cluster.settle()
+        cluster.run_for(1.0)
+        node, other = cluster.others(leader)
+        cluster.network.cut_off(node.node_id)
+        enter(cluster, RemoveNode(node.node_id))
+        cluster.wait(lambda: node.node_id not in other.raft.voters)
+        for _ in range(200):
+            leader.propose(bytes(100))
+        enter(cluster, add(node.node_id, is_voter=True))
+        cluster.run_for(5.0)
+        cluster.network.message_filter = lambda _, __, message: not isinstance(message, NodeReport)
+        cluster.network.heal_all()
+        cluster.wait(lambda: node.node_id not in node.raft.voters)
+        cluster.run_for(0.3)
+        cluster.network.message_filter = None
+        cluster.settle()
+        assert node.life == 1
+
+
+@pytest.mark.parametrize("snapshot_entries", [10**9, 10])
+@pytest.mark.parametrize("entries", [1, 5])
+def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snapshot_entries, monkeypatch):
+    """It founded the cluster alone, and others joined. It starts with an empty disk, and reaches nobody at first."""
+    monkeypatch.setattr(invariants, "require", lambda *_: None)
+    monkeypatch.setattr(invariants.Invariants, "_is_alone", lambda *_: False)
+    commands = tuple(encode_command(command) for command in (RaiseLevel(2), add("n1", is_voter=True)))
+    settings = ClusterSettings(
+        member_count=1, founding_commands=commands, snapshot_entries=snapshot_entries, retain_entries=0
+    )
+    with SimulatedCluster(seed=1, settings=settings) as cluster:
+        founder = cluster.settle()
+        enter(cluster, add("n2", is_voter=True), add("n3", is_voter=True))
+        cluster.add_node()
+        cluster.add_node()
+        wait_for_voters(cluster, "n1", "n2", "n3")
+        for _ in range(30):
+            cluster.wait_applied(cluster.wait_for_leader().propose(b"order"))
+        cluster.run_for(1.0)
+        founder.kill()
+        founder.wipe()
+        cluster.network.cut_off("n1")
+        founder.start()
+        cluster.wait(lambda: founder.raft.ready_to_propose)
+        for _ in range(entries):
+            founder.enter([Tick()])
+            cluster.run_for(0.1)
+        cluster.run_for(1.0)
+        cluster.network.heal_all()
+        cluster.wait(lambda: not founder.is_running)
+        assert isinstance(founder.failure, LogConflictError)
+        cluster.network.cut_off("n1")
+        founder.start()
+        assert not founder.is_running
+        assert "stop the other node and delete that file" in str(founder.failure)

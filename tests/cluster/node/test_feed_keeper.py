@@ -1,0 +1,77 @@
+"""The feed on a node follows what is applied, and those who wait for reports are answered before it is told."""
+
+from __future__ import annotations
+
+import asyncio
+
+from raftbook.cluster.node.feed_keeper import FeedKeeper
+from raftbook.formats.json import command_from_fields
+from raftbook.records.feed import MarketChannel
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
+from tests.support.memory_node import MemoryNode
+from tests.support.sample_orders import ACME, order
+
+
+async def test_reports_come_first_and_what_a_turn_applies_is_told_once():
+    service = MemoryNode()
+    told: list[str] = []
+
+    async def enter(name: str, op: str, fields: dict) -> None:
+        [report] = await service.submit([command_from_fields(op, fields)], wait_s=10.0)
+        assert report.execution.accepted
+        told.append(name)
+
+    await enter("instrument", "add_instrument", ACME)
+    await asyncio.sleep(1)
+    service.listen_to_feed(lambda: told.append(f"feed at {service.feed.sequence('ACME')}"), lambda: True)
+    told.clear()
+    await asyncio.gather(*(enter(f"report {number}", "new", order(f"b{number}")) for number in range(3)))
+    await asyncio.sleep(1)
+    assert told == ["report 0", "report 1", "report 2", "feed at 4"]
+
+
+async def test_the_feed_takes_no_turn_of_the_loop_while_no_listener_is_interested():
+    turns, interests = [], [False, False]
+    keeper = FeedKeeper(StateMachine, events_kept=10, run=turns.append)
+    for number in range(2):
+        keeper.listen(lambda: None, lambda number=number: interests[number])
+    for index, expected in ((1, 0), (2, 1)):
+        keeper.applied(index)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        assert len(turns) == expected
+        interests[1] = True
+
+
+async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():
+    service = MemoryNode()
+    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
+    await service.submit([command_from_fields("new", order())], wait_s=1.0)
+    assert (service.feed.index, service.feed.sequence("ACME")) == (service.state.index, 2) == (5, 2)
+    updates = service.feed.updates_after("ACME", 0)
+    assert [(held.update.first_sequence, held.update.sequence) for held in updates] == [(1, 1), (2, 2)]
+
+
+async def test_an_index_that_holds_nothing_is_passed_over():
+    keeper = FeedKeeper(StateMachine, events_kept=10, run=lambda action: action())
+    keeper.applied(1)
+    keeper.executed(EntryResult(2, 0))
+    keeper.applied(2)
+    assert keeper.feed.index == 2
+
+
+async def test_the_feed_goes_on_with_the_state_of_a_snapshot():
+    states = [StateMachine()]
+    keeper = FeedKeeper(lambda: states[-1], events_kept=10, run=lambda action: action())
+    states.append(await state_with_a_bid())
+    keeper.restored()
+    assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (5, 2)
+    assert MarketChannel("l3", "ACME").snapshot(keeper.feed).lists["bids"].values == [(1, 10025, 5)]
+
+
+async def state_with_a_bid() -> StateMachine:
+    service = MemoryNode()
+    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
+    await service.submit([command_from_fields("new", order())], wait_s=1.0)
+    return service.state

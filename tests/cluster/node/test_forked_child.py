@@ -1,0 +1,102 @@
+"""Work on the state in a forked child."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from raftbook.cluster.node.forked_child import computed_by_child
+from raftbook.errors import NotReadyError, StorageError
+
+
+def descriptors() -> list[Path]:
+    return sorted(Path("/proc/self/fd").iterdir())
+
+
+async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
+    state, changed = bytearray(b"at the fork"), tmp_path / "changed"
+
+    def compute() -> bytes:
+        while not changed.exists():
+            time.sleep(0.001)
+        return bytes(state)
+
+    computing = asyncio.create_task(computed_by_child(compute, timeout_s=60))
+    await asyncio.sleep(0)
+    state[:] = b"changed"
+    changed.touch()
+    assert await computing == b"at the fork"
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_one_that_takes_too_long_is_ended_and_leaves_no_zombie(monkeypatch, is_cancelled):
+    forked, fork = [], os.fork
+
+    def remember() -> int:
+        forked.append(fork())
+        return forked[-1]
+
+    monkeypatch.setattr(os, "fork", remember)
+    computing = asyncio.create_task(computed_by_child(lambda: time.sleep(60) or b"", timeout_s=0.1))
+    if is_cancelled:
+        await asyncio.sleep(0)
+        while computing.cancel():  # noqa: ASYNC110 (it is cancelled again wherever it waits)
+            await asyncio.sleep(0)
+    else:
+        with pytest.raises(NotReadyError, match=r"not finished after 0\.1 s"):
+            await computing
+    (pid,) = forked
+    async with asyncio.timeout(20):
+        while os.access(f"/proc/{pid}", os.F_OK):  # noqa: ASYNC110 (a state that tells nobody of its changes)
+            await asyncio.sleep(0.002)
+
+
+async def test_a_child_collects_no_garbage_from_its_first_moment(monkeypatch):
+    collects_at_fork, fork = [], os.fork
+    monkeypatch.setattr(os, "fork", lambda: collects_at_fork.append(gc.isenabled()) or fork())
+    assert await computed_by_child(lambda: str(gc.isenabled()).encode(), timeout_s=60) == b"False"
+    assert (collects_at_fork, gc.isenabled()) == ([False], True)
+
+
+async def test_one_that_fails_says_why(capfd):
+    def fail() -> bytes:
+        raise ValueError("no such state: /v1/stream?token=hunter2")
+
+    with pytest.raises(NotReadyError, match="failed"):
+        await computed_by_child(fail, timeout_s=10)
+    assert "ValueError: no such state: /v1/stream?token=…\n" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGINT])
+async def test_a_signal_to_all_processes_of_a_node_is_left_to_the_node(capfd, ending):
+    def compute() -> bytes:
+        os.kill(os.getpid(), ending)
+        return b"went on"
+
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(ending, lambda: None)  # As the node does; the child has the handler from it.
+    try:
+        assert await computed_by_child(compute, timeout_s=10) == b"went on"
+    finally:
+        loop.remove_signal_handler(ending)
+    assert capfd.readouterr().err == ""
+
+
+async def test_no_descriptor_is_left_open(monkeypatch):
+    gc.collect()  # What an earlier test left may be closed by it.
+    open_before = descriptors()
+    assert await computed_by_child(lambda: b"x", timeout_s=10) == b"x"
+
+    def refuse() -> int:
+        raise BlockingIOError("no more processes")
+
+    monkeypatch.setattr(os, "fork", refuse)
+    with pytest.raises(StorageError, match="no more processes"):
+        await computed_by_child(lambda: b"x", timeout_s=10)
+    assert descriptors() == open_before

@@ -1,0 +1,88 @@
+"""When a node's state counts as the latest: as long as a majority confirms it, and through an election."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.cluster.node.freshness import Confirmation, Freshness
+
+START_NS = 1_800_000_000_000_000_000
+SECOND_NS = 1_000_000_000
+
+
+class Node:
+    """One that is reviewed four times a second; `says` is what it has heard of the leader by then."""
+
+    def __init__(self):
+        self.freshness = Freshness(3.0, START_NS - 3600 * SECOND_NS)
+        self.now = 0.0
+
+    def live(self, seconds, latest, applied_index=100):
+        for _ in range(round(seconds * 4)):
+            self.now += 0.25
+            confirmation = latest(self.now) if callable(latest) else latest
+            self.freshness.review(confirmation, applied_index, self.now, START_NS + int(self.now * SECOND_NS))
+
+    @property
+    def stale_since_s(self):
+        since = self.freshness.stale_since
+        return None if since is None else (since - START_NS) / SECOND_NS
+
+
+@pytest.fixture
+def node():
+    node = Node()
+    node.live(10, lambda now: Confirmation(now, 100))
+    return node
+
+
+def test_a_node_that_starts_is_stale_until_it_has_what_the_majority_has():
+    node = Node()
+    node.live(5, lambda now: Confirmation(now, 100), applied_index=40)
+    assert node.stale_since_s == -3600
+    node.live(0.25, lambda now: Confirmation(now, 100))
+    assert node.stale_since_s is None
+
+
+def test_an_election_is_no_reason_for_alarm(node):
+    node.live(2.5, None)
+    assert node.stale_since_s is None
+    node.live(0.25, lambda now: Confirmation(now, 101), applied_index=101)
+    node.live(2.5, None)
+    assert node.stale_since_s is None
+
+
+@pytest.mark.parametrize("latest", [None, Confirmation(10.0, 100)], ids=["no leader", "a leader that fell silent"])
+def test_a_node_that_hears_nothing_is_stale_since_the_last_confirmation(node, latest):
+    node.live(3, latest)
+    assert node.stale_since_s is None
+    node.live(0.5, latest)
+    assert node.stale_since_s == 10
+    node.live(60, latest)
+    assert node.stale_since_s == 10
+    node.live(0.25, lambda now: Confirmation(now, 100))
+    assert node.stale_since_s is None
+
+
+def test_a_node_that_hears_its_leader_and_gets_no_entries_is_stale(node):
+    node.live(5, lambda now: Confirmation(now, 101))
+    assert node.stale_since_s == 10
+
+
+def test_a_node_that_is_always_a_little_behind_is_not_stale(node):
+    """A second behind, where 100 entries come a second."""
+    for _ in range(40):
+        applied_index = round(100 * (node.now - 10))
+        node.live(0.25, lambda now: Confirmation(now, round(100 * (now - 9))), applied_index)
+        assert node.stale_since_s is None
+
+
+def test_a_node_that_stood_still_reads_what_came_meanwhile_before_it_judges(node):
+    node.now += 60
+    node.live(0.25, None)
+    assert node.stale_since_s is None
+    node.live(0.25, lambda now: Confirmation(now, 100))
+    assert node.stale_since_s is None
+    node.now += 60
+    node.live(0.5, None)
+    assert node.stale_since_s == pytest.approx(70.5)

@@ -1,0 +1,334 @@
+"""The history of a whole node, with its process: it outlives whatever happens to node, process and file."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import signal
+import sqlite3
+import subprocess
+from typing import TYPE_CHECKING
+
+import pytest
+
+from cli.commands.operating.cluster import _with_histories, advice
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.client import RaftbookClient
+from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.service import NodeService
+from raftbook.errors import NotReadyError
+from raftbook.formats.json import command_from_fields
+from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event
+from raftbook.records.history.messages import Ask, Forget, Frames, Settings, decode_from_node, frame
+from raftbook.records.history.questions import Candles, Find, FindCandles, Page
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.codes import ORDER_REPLACED
+from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder
+from raftbook.vocabulary.event_bytes import of_kind
+from raftbook.vocabulary.types import DAY_NS, Number
+from tests.support.memory_node import MemoryNode
+from tests.support.raw_http import until
+from tests.support.sample_orders import ACME, order, sell
+from tests.support.server import serve
+from tests.support.single_node import single_node
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+FILLS = Find("fills", 1000)
+
+
+@pytest.fixture(autouse=True)
+def started_from_nothing(monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper.subprocess", subprocess)
+
+
+async def trade(service: NodeService, first: int, count: int) -> None:
+    """So many trades, each in an entry of its own."""
+    for number in range(first, first + count):
+        pair = [command_from_fields("new", fields) for fields in (sell(f"s{number}"), order(f"b{number}"))]
+        await service.submit(pair, wait_s=5)
+
+
+async def fills(service: NodeService) -> Page:
+    return await service.history.ask(FILLS, Page, timeout_s=60)
+
+
+@contextlib.asynccontextmanager
+async def market(folder: Path, **limits: int):
+    async with single_node(folder, **limits) as service:
+        if not service.state.exchange.books:
+            await service.submit([command_from_fields("add_instrument", ACME)], wait_s=5)
+        yield service
+
+
+async def test_a_restart_from_a_snapshot_changes_no_answer(tmp_path):
+    limits = {"snapshot_entries": 10, "log_retain_entries": 0}
+    async with market(tmp_path, **limits) as service:
+        await trade(service, 1, 40)
+        async with asyncio.timeout(10):
+            while service.status().base_index < 30:  # noqa: ASYNC110 (a node tells this by its status alone)
+                await asyncio.sleep(0.01)
+        before = await fills(service)
+    assert (before.complete_from, len(before.answers)) == (0, 80)
+    async with market(tmp_path, **limits) as service:
+        assert await fills(service) == before
+        await trade(service, 41, 1)
+        assert len((await fills(service)).answers) == 82
+
+
+async def test_a_killed_process_is_started_again_and_misses_nothing(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
+    async with market(tmp_path) as service:
+        for life in range(3):
+            await trade(service, 10 * life, 10)
+            process = service.history._process
+            os.kill(process.pid, signal.SIGKILL)
+            assert len((await fills(service)).answers) == 20 * (life + 1)
+            assert service.history._process is not process
+
+
+@pytest.mark.parametrize("harm", ["deleted", "overwritten", "half"])
+async def test_without_its_file_the_history_says_from_where_on_it_is_complete(tmp_path, harm):
+    async with market(tmp_path) as service:
+        await trade(service, 1, 5)
+        await fills(service)
+        index = service.state.index
+    (path,) = tmp_path.rglob(HISTORY_NAME)
+    if harm == "deleted":
+        path.unlink()
+    else:
+        data = path.read_bytes()
+        path.write_bytes(data[: len(data) // 2] if harm == "half" else os.urandom(len(data)))
+    async with market(tmp_path) as service:
+        # The log still has all of it.
+        assert (await fills(service)).complete_from == 0
+        assert len((await fills(service)).answers) == 10
+        path.unlink()
+        await trade(service, 6, 1)
+        async with asyncio.timeout(10):
+            while (page := await fills(service)).complete_from == 0:  # noqa: ASYNC110 (nothing tells it)
+                await asyncio.sleep(0.1)
+        assert page.complete_from > index
+        assert len(page.answers) == 12  # The state still has these trades.
+        await trade(service, 7, 1)
+        assert len((await fills(service)).answers) == len(page.answers) + 2
+
+
+async def test_a_process_that_starts_again_sees_what_its_file_lacks(tmp_path):
+    async with market(tmp_path) as service:
+        await trade(service, 1, 5)
+        await fills(service)
+        (path,) = tmp_path.rglob(HISTORY_NAME)
+        path.unlink()
+        os.kill(service.history._process.pid, signal.SIGKILL)
+        page = await fills(service)
+        assert (page.complete_from, len(page.answers)) == (service.state.index + 1, 10)
+
+
+async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp_path):
+    async with market(tmp_path) as service:
+        await fills(service)
+        (path,) = tmp_path.rglob(HISTORY_NAME)
+        with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as other:
+            other.execute("BEGIN IMMEDIATE")
+            await trade(service, 1, 3)
+            with pytest.raises(NotReadyError, match="locked"):
+                await service.history.ask(FILLS, Page, timeout_s=1.5)
+            assert "locked" in service.status().history_fault
+            other.execute("ROLLBACK")
+        assert len((await fills(service)).answers) == 6
+
+
+async def test_a_node_that_ends_starts_no_other_process(tmp_path, monkeypatch):
+    """Even if this one hangs, so that it has to be killed."""
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._STOP_S", 0.1)
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
+    async with market(tmp_path) as service:
+        await fills(service)
+        hanging = service.history._process
+        os.kill(hanging.pid, signal.SIGSTOP)
+        await trade(service, 1, 1)
+    await asyncio.wait_for(service.history._running, 10)
+    assert service.history._process is hanging
+
+
+async def test_whoever_asks_a_node_that_ends_is_sent_to_another_one(tmp_path):
+    async with market(tmp_path) as service:
+        await fills(service)
+        stopping = asyncio.create_task(service.history.stop())
+        await asyncio.sleep(0)
+        with pytest.raises(NotReadyError, match="ask another node"):
+            await service.history.ask(FILLS, Page, timeout_s=0.01)
+        await stopping
+
+
+async def test_a_history_that_does_not_work_holds_up_no_snapshot_for_long(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", 0.5)
+    monkeypatch.setattr("sys.executable", "/bin/false")
+    async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
+        await trade(service, 1, 20)
+        async with asyncio.timeout(20):
+            while service.status().base_index < 10:  # noqa: ASYNC110 (a node tells this by its status alone)
+                await asyncio.sleep(0.01)
+
+
+async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.02)
+    monkeypatch.setattr(
+        "cli.commands.operating.cluster.HISTORY_WAIT_S", 60
+    )  # The status does not wait for a history that fails.
+    monkeypatch.setattr("sys.executable", "/bin/false")
+    async with market(tmp_path) as service, serve(NodeApp(service)) as url, RaftbookClient(url) as client:
+        await until(lambda: service.history.fault)
+        assert "times in a row" in (await client.node())["history_fault"]
+        assert [one.samples[0].value for one in service.collect_metrics() if "history_failing" in one.name] == [1]
+        with pytest.raises(NotReadyError, match="times in a row"):
+            await service.history.ask(FILLS, Page, timeout_s=0.01)
+        cluster = await client.cluster()
+        nodes = await _with_histories(client, [{**cluster["nodes"][0], "api_address": url.removeprefix("http://")}])
+        assert nodes[0]["history"] == "failing"
+        assert "the history of n1 does not work: its process has ended" in advice({**cluster, "nodes": nodes}, {})[0]
+        monkeypatch.undo()
+        await fills(service)
+        assert (await client.node())["history_fault"] is None
+
+
+async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
+    async with market(tmp_path / "one") as service:
+        await trade(service, 1, 8)
+        await fills(service)
+    async with market(tmp_path / "two") as service:
+        await trade(service, 1, 1)
+        await fills(service)
+    (foreign,), (own,) = (tuple((tmp_path / name).rglob(HISTORY_NAME)) for name in ("one", "two"))
+    foreign.rename(own)
+    async with market(tmp_path / "two") as service:
+        assert len((await fills(service)).answers) == 2
+        await trade(service, 2, 9)
+        assert len((await fills(service)).answers) == 20
+
+
+COMPACTING = {"snapshot_entries": 10, "log_retain_entries": 0}
+
+
+async def life(folder: Path, first: int, *, trades: bool = True) -> None:
+    """The node runs for 15 trades or deposits, and has a snapshot of some of them."""
+    async with market(folder, **COMPACTING) as service:
+        began_at = service.state.index
+        if trades:
+            await trade(service, first, 15)
+        else:
+            await service.submit([command_from_fields("add_asset", {"asset": "USD", "decimals": 0})], wait_s=5)
+            for number in range(first, first + 15):
+                deposit = {"account": "alice", "asset": "USD", "amount": "1", "reference": f"r{number}"}
+                await service.submit([command_from_fields("deposit", deposit)], wait_s=5)
+        async with asyncio.timeout(20):
+            while service.status().base_index <= began_at + 2:  # noqa: ASYNC110 (a node tells this by its status alone)
+                await asyncio.sleep(0.01)
+        await fills(service)
+
+
+def take_history(source: Path, target: Path) -> None:
+    (old,), (new,) = (tuple(folder.rglob(HISTORY_NAME)) for folder in (target, source))
+    shutil.copy(new, old)
+
+
+@pytest.mark.parametrize("trades", [True, False])
+async def test_a_history_that_is_ahead_of_a_restored_log_tells_nothing_that_the_log_lacks(tmp_path, trades):
+    question = FILLS if trades else Find("transfers", 1000)
+    await life(tmp_path / "live", 1, trades=trades)
+    shutil.copytree(tmp_path / "live", tmp_path / "backup")
+    await life(tmp_path / "live", 16, trades=trades)
+    take_history(tmp_path / "live", tmp_path / "backup")
+    async with market(tmp_path / "backup", **COMPACTING) as service:
+        page = await service.history.ask(question, Page, timeout_s=10)
+        assert (page.complete_from, len(page.answers)) == (0, 30 if trades else 15)
+
+
+@pytest.mark.parametrize("trades", [True, False])
+async def test_a_lone_node_keeps_its_history_that_ends_before_the_snapshot_and_counts_nothing_twice(tmp_path, trades):
+    await life(tmp_path / "live", 1, trades=trades)
+    shutil.copytree(tmp_path / "live", tmp_path / "backup")
+    await life(tmp_path / "live", 16, trades=trades)
+    take_history(tmp_path / "backup", tmp_path / "live")
+    async with market(tmp_path / "live", **COMPACTING) as service:
+        page = await service.history.ask(Find("orders" if trades else "transfers", 1000), Page, timeout_s=10)
+        assert page.complete_from > 0
+        assert len(page.answers) >= (30 if trades else 15)
+        if trades:
+            assert len((await fills(service)).answers) == 60
+            days = await service.history.ask(FindCandles("ACME", "1d", 10), Candles, timeout_s=10)
+            assert sum(day.trade_count for day in days.candles) == 30
+
+
+async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_snapshot(tmp_path):
+    await life(tmp_path / "other", 100, trades=False)
+    await life(tmp_path / "own", 1)
+    await life(tmp_path / "own", 16)
+    take_history(tmp_path / "other", tmp_path / "own")
+    async with market(tmp_path / "own", **COMPACTING) as service:
+        assert (await service.history.ask(Find("transfers", 1000), Page, timeout_s=10)).answers == []
+        assert len((await fills(service)).answers) == 60
+
+
+async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
+    keeper.start(lambda _missing: None)
+    await asyncio.sleep(0)
+    await keeper.stop()
+    assert keeper._process.returncode is not None
+
+
+@pytest.mark.interpreted
+async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while_the_node_is_ready(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._TELL_TIME_S", 0.01)
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._AWAIT_TIME_S", 0.01)
+    async with market(tmp_path, keep_days=2) as service:
+        await trade(service, 1, 3)
+        monkeypatch.setattr(NodeService, "log_time_now", service.log_time_now + 3 * DAY_NS)
+        with monkeypatch.context() as starting:
+            starting.setattr(NodeService, "ready", False)
+            await asyncio.sleep(0.05)
+            assert len((await fills(service)).answers) == 6
+        async with asyncio.timeout(10):
+            while (await fills(service)).answers:  # noqa: ASYNC110 (nothing tells it)
+                await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("end", ["deadline", "cancel"])
+async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, monkeypatch, end):
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
+    said = []
+    monkeypatch.setattr(keeper, "_write", said.append)
+    asking = asyncio.create_task(keeper.ask(FILLS, Page, timeout_s=0 if end == "deadline" else 60))
+    await asyncio.sleep(0)
+    if end == "cancel":
+        asking.cancel()
+    with pytest.raises(NotReadyError if end == "deadline" else asyncio.CancelledError):
+        await asking
+    assert said == [frame(Ask(1, FILLS)), frame(Forget(1))]
+
+
+async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
+    """So every node has the same items, however it has packed the entries."""
+    node = MemoryNode(is_upgraded=False)
+    keeper = node.history = HistoryKeeper(
+        Settings(str(tmp_path), False, 1 << 30, 0, 0), lambda: node.state, lambda: None
+    )
+    node.execute(command_from_fields("add_instrument", ACME), command_from_fields("new", sell("s1")))
+    for command in (
+        ReplaceOrder("bob", 1, None, Number(101, 0), None),
+        RaiseLevel(CHANGES_LEVEL),
+        ReplaceOrder("bob", 1, None, Number(102, 0), None),
+    ):
+        node.execute(command)
+    keeper._tell()
+    told = [decode_from_node(body) for _, message in keeper._waiting for body in Frames().feed(message)]
+    (kept,) = of_kind([item for one in told for item in one.items()], ORDER_REPLACED)
+    assert decode_order_event(kept).order.price == 10200

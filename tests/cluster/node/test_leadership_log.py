@@ -1,0 +1,67 @@
+"""What the nodes' logs say when leadership changes, and why the old leader leads no longer."""
+
+from __future__ import annotations
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.cluster.node.event_log import LeadershipLog
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+
+
+def cut_off(cluster, leader):
+    cluster.network.cut_off(leader.node_id)
+
+
+def stall_disk(cluster, leader):
+    leader.stall_disk()
+    leader.submit([b"what waits for the disk"])
+
+
+def hand_over(cluster, leader):
+    leader.run(leader.hand_over)
+
+
+def raise_term(cluster, leader):
+    leader.run(lambda: leader.raft._adopt_term(leader.raft.term + 1))
+
+
+@pytest.mark.parametrize(
+    ("happens", "reason"),
+    [
+        (cut_off, "it had no answer from a majority for 1.5 s"),
+        (stall_disk, "its disk has not written anything for 1.5 s"),
+        (hand_over, "it handed leadership over to {successor}"),
+        (raise_term, "another node stood for election in a later term"),
+    ],
+)
+def test_every_node_tells_who_leads_and_the_old_leader_why_it_does_not(happens, reason):
+    with SimulatedCluster(seed=1) as cluster, capture_logs() as lines:
+        logs = {node: LeadershipLog(node.node_id) for node in cluster.running}
+
+        def pass_time(duration_s):
+            for _ in range(round(duration_s * 1000)):
+                cluster.run_for(0.001)
+                for node, log in logs.items():
+                    log.observe(node.raft)
+
+        pass_time(4.0)
+        leader = cluster.settle()
+        assert [line.pop("log_level") for line in lines] == ["info"] * 3
+        assert (
+            lines == [{"event": "new leader", "leader": leader.node_id, "before": None, "term": leader.raft.term}] * 3
+        )
+
+        lines.clear()
+        happens(cluster, leader)
+        pass_time(4.0)
+        leader.resume_disk()
+        cluster.network.heal_all()
+        pass_time(4.0)
+        successor = cluster.settle().node_id
+        resigned = [line for line in lines if line["event"] == "this node leads no longer"]
+        assert [line["reason"] for line in resigned] == [reason.format(successor=successor)]
+        elected = [line for line in lines if line["event"] == "new leader"]
+        assert {(line["leader"], line["before"]) for line in elected} == {(successor, leader.node_id)}
+        assert len(elected) == 3
+        assert {log.changes for log in logs.values()} == {1 + (successor != leader.node_id)}

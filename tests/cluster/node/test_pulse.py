@@ -1,0 +1,75 @@
+"""A node looks after itself every ten milliseconds while it works, and not at all while it rests."""
+
+from __future__ import annotations
+
+import gc
+
+import pytest
+
+from raftbook.cluster.node.garbage_collector import LOOK_INTERVAL_S
+from raftbook.cluster.node.pulse import BEATS_AFTER_WORK, Pulse
+
+
+class Timers:
+    """In the place of a loop: the test lets them come."""
+
+    def __init__(self):
+        self.waiting = []
+
+    def later(self, delay_s, action):
+        assert delay_s == LOOK_INTERVAL_S
+        self.waiting.append(action)
+        return self
+
+    def cancel(self):
+        self.waiting.clear()
+
+    def come(self):
+        waiting, self.waiting = self.waiting, []
+        for action in waiting:
+            action()
+
+
+@pytest.fixture
+def looked_at():
+    """The generations at which the garbage collector looks."""
+    generations = []
+
+    def meter(phase, about):
+        if phase == "start":
+            generations.append(about["generation"])
+
+    gc.disable()
+    gc.callbacks.append(meter)
+    yield generations
+    gc.callbacks.remove(meter)
+    gc.enable()
+
+
+def test_it_beats_after_work_until_everything_young_was_looked_at_and_then_rests(looked_at):
+    timers, beats = Timers(), []
+    pulse = Pulse(lambda: beats.append(None), timers.later)
+    assert timers.waiting == []
+    for _ in range(2):
+        beats.clear()
+        looked_at.clear()
+        pulse.work()
+        pulse.work()
+        assert len(timers.waiting) == 1
+        for _ in range(10):
+            timers.come()
+        assert len(beats) == BEATS_AFTER_WORK
+        assert looked_at == [0, 1]
+        assert timers.waiting == []
+
+
+def test_it_goes_on_while_there_is_work(looked_at):
+    timers, beats = Timers(), []
+    pulse = Pulse(lambda: beats.append(None), timers.later)
+    for _ in range(10):
+        pulse.work()
+        timers.come()
+    assert len(beats) == 10
+    assert looked_at == [0, 1] * 5
+    pulse.stop()
+    assert timers.waiting == []

@@ -1,0 +1,422 @@
+"""What a node does around its log, in the loop of the test."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import time
+from typing import TYPE_CHECKING
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, RaftConfig
+from raftbook.cluster.member.releases import BEFORE_LEVELS
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node import service as service_module
+from raftbook.cluster.node.service import ENCODED_AT_ONCE, NodeService
+from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
+from raftbook.cluster.replication.network.messages import WallClock as WallClockMessage
+from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.cluster.replication.storage.storage_space import StorageFigures
+from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.errors import NotEnabledError, NotReadyError, StorageFullError
+from raftbook.vocabulary.commands import AddInstrument, AddNode, NewOrder, RaiseLevel, Tick
+from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+from tests.support.direct_history import DirectHistory
+from tests.support.memory_node import START_TIME, InlineWorker
+from tests.support.small_file_system import fill, small_file_system
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from pathlib import Path
+
+    from raftbook.cluster.replication.network.messages import Message
+
+ORDER = NewOrder("ACME", "alice", "order-1", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(100, 0), Number(1, 0))
+
+
+class Peers:
+    """A transport whose other ends are the test."""
+
+    def __init__(self) -> None:
+        self.connected: tuple[str, ...] = ()
+        self.sent: list[tuple[str, Message]] = []
+        self.foreign: dict[str, str] = {}
+        self.kept_out = self.foreign
+        self.settings: dict[str, dict[str, str]] = {}
+
+    def send(self, peer: str, message: Message) -> bool:
+        self.sent.append((peer, message))
+        return peer in self.connected
+
+    def send_many(self, peers: tuple[str, ...], message: Message) -> tuple[str, ...]:
+        return tuple(peer for peer in peers if self.send(peer, message))
+
+    def expect_flush(self) -> None: ...
+
+    def flush(self) -> None: ...
+
+    def set_peers(self, peers: Mapping[str, tuple[tuple[str, int], ...]]) -> None:
+        self.peers = peers
+
+
+class WallClock:
+    ahead_ns = 0
+
+    def __call__(self) -> int:
+        return START_TIME + int(asyncio.get_running_loop().time() * 1e9) + self.ahead_ns
+
+
+def make_service(
+    folder: Path,
+    member_count: int,
+    *,
+    joins: bool = False,
+    wall_clock_ns: Callable[[], int] | None = None,
+    **limits: int,
+) -> tuple[NodeService, Peers, list[BaseException]]:
+    nodes = tuple(
+        NodeConfig(
+            id=f"n{number}",
+            peer_address=f"127.0.0.1:{7100 + number}",
+            api_address=f"127.0.0.1:{8100 + number}",
+            joins=joins and number == 1,
+        )
+        for number in range(1, member_count + 1)
+    )
+    config = Config(
+        cluster=ClusterConfig(name="test", data_dir=str(folder), durability=Durability.OS),
+        nodes=nodes,
+        raft=RaftConfig(founding_wait_s=0),
+        instruments=(AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0)),),
+        limits=LimitsConfig(**{"storage_reserve_bytes": 1 << 20, **limits}),
+    )
+    failures: list[BaseException] = []
+    storage = StorageFolder(FileDisk(folder, "os"), "test", "n1", 1)
+    loop = asyncio.get_running_loop()
+    use_clock(loop.time)
+    service = NodeService(
+        config,
+        "n1",
+        storage,
+        on_failure=failures.append,
+        random_source=random.Random(1),
+        clock=loop.time,
+        wall_clock_ns=wall_clock_ns or WallClock(),
+        log_worker=InlineWorker(loop.call_soon),
+        new_history=DirectHistory,
+    )
+    peers = Peers()
+    service.attach(peers)
+    return service, peers, failures
+
+
+async def test_configured_instruments_come_before_orders_that_wait_already(tmp_path):
+    service, _peers, failures = make_service(tmp_path, 1)
+    waiting = asyncio.ensure_future(service.submit([ORDER], wait_s=5.0))
+    await asyncio.sleep(0)
+    service.start()
+    (report,) = await waiting
+    assert report.execution is not None
+    assert report.execution.accepted
+    assert not failures
+    await service.stop()
+
+
+@pytest.mark.interpreted
+async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, monkeypatch):
+    service, peers, failures = make_service(tmp_path, 1)
+    done: list[str] = []
+    for owner, name in ((service._member, "step"), (peers, "flush"), (service._writer, "kick")):
+        work = getattr(owner, name)
+
+        def noted(name=name, work=work):
+            result = work()
+            done.append(name)
+            return result
+
+        monkeypatch.setattr(owner, name, noted)
+    service.start()
+    await service.submit([ORDER], wait_s=5.0)
+    await service.stop()
+    steps = [place for place, name in enumerate(done) if name == "step"]
+    assert steps
+    assert all(done[place : place + 3] == ["step", "flush", "kick"] for place in steps)
+    assert not failures
+
+
+async def test_a_large_request_is_taken_whole_and_others_come_in_while_it_is_encoded(tmp_path):
+    service, _peers, _failures = make_service(tmp_path, 3)
+    orders = [ORDER._replace(client_order_id=f"order-{number}") for number in range(4 * ENCODED_AT_ONCE)]
+    large, small = await asyncio.gather(service.submit(orders, wait_s=0.0), service.submit([ORDER], wait_s=0.0))
+    assert [report.sequence for report in small] == [1]
+    assert [report.sequence for report in large] == list(range(2, 2 + len(orders)))
+    await service.stop()
+
+
+async def test_a_full_intake_does_not_keep_a_new_leader_from_adding_them(tmp_path):
+    service, _peers, failures = make_service(
+        tmp_path, 1, intake_max_items=1, account_max_items=1, max_commands_per_request=1
+    )
+    waiting = asyncio.ensure_future(service.submit([ORDER], wait_s=5.0))
+    await asyncio.sleep(0)
+    service.start()
+    (report,) = await waiting
+    assert report.execution is not None
+    assert "ACME" in service.state.exchange.instruments
+    assert not failures
+    await service.stop()
+
+
+async def test_a_follower_is_ready_only_while_it_is_connected_to_its_leader(tmp_path):
+    service, peers, failures = make_service(tmp_path, 3)
+    service.start()
+    peers.connected = ("n2", "n3")
+    for peer in peers.connected:
+        service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
+    assert not service.ready
+    service.on_message("n2", AppendEntries(1, 0, 0, 0, ((1, b"\x01"),)))
+    service.on_message("n2", NodeReport(1, "leader", "n2", 0, 0, 1, 0, "", True, False))
+    assert service.ready
+    peers.connected = ("n3",)
+    service.on_disconnected("n2")
+    assert not service.ready
+    assert not failures
+    await service.stop()
+
+
+async def test_a_node_that_has_just_started_takes_orders_when_it_has_caught_up_with_its_leader(tmp_path):
+    service, peers, failures = make_service(tmp_path, 3)
+    service.start()
+    joining = asyncio.ensure_future(service.wait_joined(timeout_s=5.0))
+    await asyncio.sleep(0.05)
+    assert not joining.done(), "there may be a leader that it has not heard yet"
+    peers.connected = ("n2", "n3")
+    for peer in peers.connected:
+        service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
+    service.on_message("n2", AppendEntries(1, 0, 0, 0, ((1, b"\x01"),)))
+    service.on_message("n2", NodeReport(1, "leader", "n2", 500, 500, 500, 0, "", True, False))
+    with pytest.raises(NotReadyError, match="applied the log only up to 0"):
+        await joining
+    service.on_message("n2", NodeReport(1, "leader", "n2", 1, 1, 1, 0, "", True, False))
+    await service.wait_joined(timeout_s=5.0)
+    service.on_message("n2", NodeReport(1, "leader", "n2", 500, 500, 500, 0, "", True, False))
+    await service.wait_joined(timeout_s=5.0)
+    assert not failures
+    await service.stop()
+
+
+async def test_a_node_that_finds_no_leader_takes_orders_that_wait_for_one(tmp_path):
+    service, _peers, _failures = make_service(tmp_path, 3)
+    began_at = service.clock()
+    service.start()
+    await service.wait_joined(timeout_s=5.0)
+    assert service.clock() - began_at >= service_module.FIND_LEADER_S
+    await service.stop()
+
+
+async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full(tmp_path):
+    service, peers, _failures = make_service(tmp_path, 3)
+    service.start()
+    peers.connected = ("n2", "n3")
+    for peer in peers.connected:
+        service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
+    service.on_message("n2", AppendEntries(1, 0, 0, 0, ((1, b"\x01"),)))
+    service.on_message("n2", NodeReport(1, "leader", "n2", 500, 500, 500, 0, "", True, False))
+    service._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
+    await service.wait_joined(timeout_s=5.0)
+    with pytest.raises(StorageFullError):
+        await service.submit([ORDER], wait_s=0.0)
+    await service.stop()
+
+
+async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path):
+    service, _peers, _failures = make_service(tmp_path, 3)
+    service.start()
+    began_at = service.clock()
+    await asyncio.wait_for(service.wait_joined(timeout_s=0.1), 60)
+    assert 0.1 <= service.clock() - began_at < service_module.FIND_LEADER_S
+    (report,) = await service.submit([ORDER], wait_s=0.0)
+    assert report.execution is None
+    await service.stop()
+
+
+async def test_a_leader_goes_by_the_clocks_of_its_peers_and_says_that_its_own_is_wrong(tmp_path):
+    clock = WallClock()
+    service, peers, failures = make_service(tmp_path, 3, wall_clock_ns=clock)
+    clock.ahead_ns = 3_600_000_000_000
+    with capture_logs() as logs:
+        service.start()
+        peers.connected = ("n2", "n3")
+        for peer in peers.connected:
+            service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
+            service.on_message(peer, WallClockMessage(WallClock()()))
+        assert abs(service.log_time_now - WallClock()()) < 1_000_000_000
+        await wait_until(lambda: "clock is wrong" in [entry["event"] for entry in logs])
+    (told,) = [entry for entry in logs if entry["event"] == "clock is wrong"]
+    assert (told["clock_of"], round(told["ahead_s"])) == ("n1", 3600)
+    assert round(service.status().clock_ahead_s) == 3600
+    assert [round(peer.clock_ahead_s) for peer in service.cluster()] == [3600, 0, 0]
+    samples = {
+        (sample.name, sample.labels.get("clock_of")): sample.value
+        for metric in service.collect_metrics()
+        for sample in metric.samples
+    }
+    assert round(samples["raftbook_clock_ahead_seconds", "n1"]) == 3600
+    assert samples["raftbook_log_time_ahead_seconds", None] == 0
+    assert not failures
+    await service.stop()
+
+
+async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(tmp_path):
+    clock = WallClock()
+    service, _peers, _failures = make_service(tmp_path, 1, wall_clock_ns=clock)
+    clock.ahead_ns = 3_600_000_000_000
+    service.start()
+    await service.submit([ORDER], wait_s=5.0)
+    clock.ahead_ns = 0
+    with capture_logs() as logs:
+        (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
+        await wait_until(lambda: logs)
+    assert report.execution is not None
+    assert report.execution.accepted
+    assert [entry["event"] for entry in logs] == ["log time is ahead of the clocks, since a wrong clock took it along"]
+    assert round(service.status().log_time_ahead_s, -1) == 3600
+    await service.barrier(timeout_s=5.0)
+    await service.stop()
+
+
+@pytest.mark.interpreted
+async def test_an_idle_node_sleeps(tmp_path, monkeypatch):
+    service, _peers, failures = make_service(tmp_path, 1)
+    steps: list[None] = []
+    step = service._member.step
+    monkeypatch.setattr(service._member, "step", lambda: steps.append(None) or step())
+    service.start()
+    await service.submit([ORDER], wait_s=5.0)
+    await asyncio.sleep(0.1)
+    steps.clear()
+    await asyncio.sleep(1.0)
+    assert 1 <= len(steps) <= 10, "it reports four times a second"
+    assert not failures
+    await service.stop()
+
+
+async def test_a_stall_of_an_idle_node_is_measured_from_its_beginning(tmp_path):
+    service, _peers, _failures = make_service(tmp_path, 1)
+    service.start()
+    await service.submit([ORDER], wait_s=5.0)
+    for _ in range(5):
+        await asyncio.sleep(0.1)
+        assert service.state.exchange.instruments
+        asyncio.get_running_loop().stand_still(0.5)  # As a request that reads a large book.
+        await asyncio.sleep(0.001)
+        assert service.status().longest_stall_ms >= 480
+        service._stalls.longest_s = 0.0
+    await service.stop()
+
+
+async def test_nothing_is_taken_on_a_full_disk_not_even_in_the_first_moment(tmp_path):
+    service, _peers, _failures = make_service(tmp_path, 1, storage_reserve_bytes=1 << 40)
+    with pytest.raises(StorageFullError, match="storage_reserve_bytes"):
+        await service.submit([ORDER], wait_s=0.0)
+    await service.stop()
+
+
+@pytest.mark.system
+async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_path):
+    with small_file_system(tmp_path, 8 << 20):
+        service, _peers, failures = make_service(tmp_path / "n1", 1)
+        service.start()
+        await service.submit([ORDER], wait_s=5.0)
+        disk = service._folder.disk
+        assert disk.reserve_bytes() == 1 << 20
+        service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
+        ballast = fill(tmp_path)
+        await wait_until(lambda: service.status().storage_full)
+        assert service._snapshots.writer.is_busy, "the reserve is whole, so there is no need yet"
+        disk.create("other", may_use_reserve=True)
+        disk.append("other", bytes(10_000), may_use_reserve=True)
+        await wait_until(lambda: not service._snapshots.writer.is_busy)
+
+        ballast.unlink()
+        await wait_until(lambda: not service.status().storage_full)
+        (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
+        assert report.execution is not None
+        assert disk.reserve_bytes() == 1 << 20
+        assert not failures
+        await service.stop()
+
+
+async def wait_until(condition: Callable[[], bool]) -> None:
+    async with asyncio.timeout(10):
+        while not condition():  # noqa: ASYNC110 (a node tells this by its state alone)
+            await asyncio.sleep(0.005)
+
+
+async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
+    service, _peers, failures = make_service(tmp_path, 1)
+    service._member.releases["n2"] = BEFORE_LEVELS  # So the cluster begins at level 1.
+    service.start()
+    await service.submit([Tick()], wait_s=5.0)
+    node = AddNode("n9", "127.0.0.1:7109", "127.0.0.1:8109")
+    with pytest.raises(NotEnabledError, match=r"has feature level 1, but this command needs 2; .* cluster upgrade"):
+        await service.submit([ORDER, node], wait_s=5.0)
+    with pytest.raises(NotEnabledError, match=r"level 1, but this client_order_id needs 2; .* cluster upgrade"):
+        await service.submit([ORDER, ORDER._replace(client_order_id="a/b")], wait_s=5.0)
+    with pytest.raises(NotEnabledError, match=f"does not know feature level {NEWEST_LEVEL + 1};"):
+        await service.submit([RaiseLevel(NEWEST_LEVEL + 1)], wait_s=5.0)
+    assert service.state.exchange.orders() == []
+    (raised,) = await service.submit([RaiseLevel(2)], wait_s=5.0)
+    await wait_until(lambda: service.state.exchange.nodes)
+    (added,) = await service.submit([node], wait_s=5.0)
+    assert raised.execution.accepted
+    assert added.execution.accepted
+    assert not failures
+    await service.stop()
+
+
+async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_should_name(tmp_path):
+    """Its disk was replaced: it has founded a new cluster, while the old one lives on."""
+    service, peers, failures = make_service(tmp_path, 1)
+    service.start()
+    await service.submit([ORDER], wait_s=5.0)
+    service.on_connected("n2", Hello(PROTOCOL_VERSION, "test", "n2", 1, fresh=True, epoch=1))
+    service.on_message("n2", NodeReport(0, "observer", None, 0, 0, 0, 0, "", ready=False, storage_full=False))
+    assert not failures, "it is new, and waits to be added"
+    peers.foreign["n3"] = "it has another id"
+    await wait_until(lambda: failures)
+    assert "n1 has the only vote, but has never heard of n3, which has a log" in str(failures[0])
+    await service.stop()
+
+
+@pytest.mark.interpreted
+async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, monkeypatch):
+    alone, _peers, _failures = make_service(tmp_path, 1)
+    alone.start()
+    await alone.submit([ORDER], wait_s=5.0)
+    await alone.stop()
+    StorageFolder(FileDisk(tmp_path, "os"), "test", "n1", 2).begin_anew("a" * 32, ("n1", "n2"))
+    monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
+    with capture_logs() as logs:
+        service, _peers, failures = make_service(tmp_path, 2)
+        service.start()
+        await service.stop()
+    (lonely,) = [entry for entry in logs if entry["event"] == "this node finds no leader"]
+    assert lonely["voters"] == ("n1", "n2")
+    assert not service.reaches_majority
+    assert not failures
+
+
+@pytest.mark.interpreted
+async def test_a_node_that_nobody_has_added_says_how(tmp_path, monkeypatch):
+    monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
+    with capture_logs() as logs:
+        service, peers, failures = make_service(tmp_path, 2, joins=True)
+        service.start()
+        await service.stop()
+    (waiting,) = [entry for entry in logs if "waits until it is added" in entry["event"]]
+    assert "raftbook cluster add-node n1 --peer-address 127.0.0.1:7101 --api-address 127.0.0.1:8101" in waiting["fix"]
+    assert peers.peers == {"n2": (("127.0.0.1", 7102),)}
+    assert not failures

@@ -1,0 +1,141 @@
+"""Nodes compare the settings that they must share. A node with weaker security is kept out; the rest is reported."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from cli.common.diagnosis import about_settings
+from raftbook.cluster.config.cluster import (
+    BinanceConfig,
+    ClusterConfig,
+    Durability,
+    FixConfig,
+    RankingConfig,
+    SecurityConfig,
+)
+from raftbook.cluster.config.shared_settings import shared_settings
+from raftbook.cluster.replication.network.inquiry import inquire
+from raftbook.cluster.replication.network.messages import SETTINGS_LEVEL, SETTINGS_VERSION, Refusal, decode_handshake
+from raftbook.cluster.replication.network.settings import differences, why_weaker
+from raftbook.cluster.replication.storage.log_segments import Identity
+from tests.cluster.replication.network.test_transport import CLUSTER, HOST, NOWHERE, Stranger, start_node, until  # noqa: F401
+from tests.support.memory_node import MemoryNode, make_config
+
+pytestmark = pytest.mark.real_loop
+
+GUARDS = ("require_keys", "require_client_certificates")
+
+
+def settings(**tables) -> dict[str, str]:
+    return shared_settings(replace(make_config(), **tables))
+
+
+def secured(**security) -> dict[str, str]:
+    return settings(security=SecurityConfig(**security))
+
+
+@pytest.fixture
+def meet(start_node):  # noqa: F811
+    """Starts two nodes with these settings. The first dials the second."""
+
+    async def start(first, second):
+        n2 = await start_node("n2", {"n1": NOWHERE}, settings=second)
+        n1 = await start_node("n1", {"n2": (HOST, n2.transport.listen_port)}, settings=first)
+        return n1, n2
+
+    return start
+
+
+@pytest.mark.parametrize("guard", GUARDS)
+@pytest.mark.parametrize(("strict", "weak"), [("n1", "n2"), ("n2", "n1")])
+async def test_a_node_with_weaker_security_is_kept_out_and_both_say_why(meet, guard, strict, weak):
+    both = {strict: secured(**{guard: True}), weak: secured(allow_weaker_nodes=True)}
+    n1, n2 = await meet(both["n1"], both["n2"])
+    await until(lambda: n1.transport.kept_out and n2.transport.kept_out)
+    reason = n1.transport.kept_out["n2"]
+    assert reason == n2.transport.kept_out["n1"]
+    assert reason.startswith(f"node {strict} keeps node {weak} out, because [security] {guard} is true at {strict}")
+    assert n1.told == n2.told == []
+    assert n1.transport.foreign == n2.transport.foreign == {}, "neither may stop as if it had met another cluster"
+
+
+async def test_nodes_with_other_differences_connect_and_both_know_them(meet):
+    n1, n2 = await meet(
+        secured(require_keys=True, allow_weaker_nodes=True), settings(ranking=RankingConfig(enabled=True))
+    )
+    await until(lambda: n1.transport.connected and n2.transport.connected)
+    assert n1.transport.settings == n2.transport.settings
+    assert differences(n1.transport.settings) == {
+        "[security] require_keys": {"n1": "true", "n2": "false"},
+        "[security] allow_weaker_nodes": {"n1": "true", "n2": "false"},
+        "[ranking] enabled": {"n1": "false", "n2": "true"},
+    }
+
+
+@pytest.mark.parametrize("guard", GUARDS)
+def test_the_rounds_of_the_manual_turn_a_guard_on_and_off_without_keeping_a_node_out(guard):
+    off, changing, on = secured(), secured(**{guard: True}, allow_weaker_nodes=True), secured(**{guard: True})
+    nodes = dict.fromkeys(("n1", "n2", "n3"), off)
+    for wanted in (changing, on, changing, off):
+        for restarted in nodes:
+            nodes[restarted] = wanted
+            assert not any(why_weaker(restarted, wanted, peer, theirs) for peer, theirs in nodes.items())
+            assert bool(differences(nodes)) == (restarted != "n3")
+
+
+async def test_an_older_release_is_let_in_until_the_feature_level_needs_one_that_tells_its_settings(start_node):  # noqa: F811
+    n2 = await start_node("n2", {"n1": NOWHERE}, settings=secured(require_keys=True))
+    n2.transport._feature_level = lambda: SETTINGS_LEVEL - 1
+    older = await Stranger.connect(n2)
+    await older.shake_hands(protocol_version=SETTINGS_VERSION - 1)
+    await until(lambda: n2.transport.connected)
+    assert differences(n2.transport.settings) == {}
+    older.writer.close()
+
+    n2.transport._feature_level = lambda: SETTINGS_LEVEL
+    older = await Stranger.connect(n2)
+    older.say_hello(protocol_version=SETTINGS_VERSION - 1)
+    refusal = decode_handshake(await older.next_payload())
+    assert isinstance(refusal, Refusal)
+    assert "does not know feature level 5" in refusal.reason
+    await older.expect_end()
+
+
+async def test_an_inquiry_is_answered_and_is_not_taken_for_a_weaker_node(start_node):  # noqa: F811
+    n2 = await start_node("n2", {"n1": NOWHERE}, settings=secured(require_keys=True))
+    n2.transport._feature_level = lambda: SETTINGS_LEVEL
+    greeting = await asyncio.to_thread(inquire, Identity(CLUSTER, "n1"), "n2", (HOST, n2.transport.listen_port), None)
+    assert (greeting.hello.node_id, n2.transport.kept_out) == ("n2", {})
+
+
+def test_the_settings_of_a_door_are_compared_among_the_nodes_that_have_it():
+    nodes = {
+        "n1": settings(fix=FixConfig(enabled=True), binance=BinanceConfig(enabled=True, strict=True)),
+        "n2": settings(fix=FixConfig(enabled=True, comp_id="OTHER", max_resent_age_s=30)),
+        "n3": settings(),
+    }
+    (sentence,) = about_settings(differences(nodes))
+    assert sentence.startswith("[fix] comp_id is RAFTBOOK at n1 and OTHER at n2; give all nodes the same value")
+
+
+def test_master_secrets_are_compared_by_their_content_which_is_not_shown(tmp_path):
+    nodes = {"n4": settings(binance=BinanceConfig(enabled=True))}
+    for node_id, secret in (("n1", "a" * 64), ("n2", "a" * 64), ("n3", "b" * 64)):
+        (tmp_path / node_id).write_text(secret)
+        (tmp_path / node_id).chmod(0o600)
+        nodes[node_id] = secured(hmac_master_file=str(tmp_path / node_id))
+    (values,) = differences(nodes).values()
+    assert values["n1"] == values["n2"] != values["n3"] != values["n4"] == "missing"
+    assert "aaaa" not in values["n1"]
+
+
+async def test_only_voters_must_have_the_same_durability():
+    node = MemoryNode(make_config("a:1", "b:2"))
+    hasty = settings(cluster=ClusterConfig(name="test", durability=Durability.OS))
+    node._transport.settings = {"n1": settings(), "observer": hasty}
+    assert node.different_settings == {}
+    node._transport.settings["n2"] = hasty
+    assert node.different_settings == {"[cluster] durability": {"n1": "fsync", "n2": "os"}}

@@ -1,0 +1,69 @@
+"""A commit notice waits for the next append only while entries follow each other closely, and never for long."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.cluster.replication.network.messages import CommitNotice
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.settings import ClusterSettings
+
+SETTINGS = ClusterSettings(delay_s=(0.0001, 0.0001), sync_s=(0.003, 0.003), timers_late_s=0.0001)
+WAIT_S = SETTINGS.raft.notice_wait_s
+ORDERS = 5
+
+
+@pytest.fixture
+def cluster():
+    with SimulatedCluster(seed=2, settings=SETTINGS) as cluster:
+        cluster.settle()
+        cluster.run_for(0.1)
+        yield cluster
+
+
+@pytest.fixture
+def notices(cluster, monkeypatch) -> list[tuple[str, int]]:
+    """The receiver and the commit index of each."""
+    sent, check = [], cluster.checks.message_sent
+
+    def note(node, peer, message):
+        check(node, peer, message)
+        if isinstance(message, CommitNotice):
+            sent.append((peer, message.commit_index))
+
+    monkeypatch.setattr(cluster.checks, "message_sent", note)
+    return sent
+
+
+def order(cluster, node) -> int:
+    """Returns the index of the command as soon as `node` has executed it."""
+    index = node.status.last_index + 1
+    node.submit([b"no command, and so refused by every node alike"])
+    cluster.wait_applied(index, node.node_id)
+    return index
+
+
+def test_after_a_pause_a_notice_leaves_at_once(cluster, notices):
+    leader = cluster.wait_for_leader()
+    for _ in range(ORDERS):
+        index = order(cluster, leader)
+        assert notices[-2:] == [(node.node_id, index) for node in cluster.others(leader)]
+        cluster.run_for(1.5 * WAIT_S)
+
+
+def test_the_next_append_replaces_the_notice_and_the_last_one_comes_a_moment_later(cluster, notices):
+    leader = cluster.wait_for_leader()
+    first, *_, last = [order(cluster, leader) for _ in range(ORDERS)]
+    assert [index for _, index in notices] == [first, first]
+    cluster.wait_applied(last, timeout_s=1.5 * WAIT_S)
+    assert [index for _, index in notices] == [first, first, last, last]
+    assert leader.member.due_at > leader.clock() + WAIT_S, "nothing more is due"
+
+
+def test_a_follower_whose_client_waits_is_told_at_once(cluster, notices):
+    waiting, other = cluster.others(cluster.wait_for_leader())
+    began_at = cluster.scheduler.now
+    indexes = [order(cluster, waiting) for _ in range(ORDERS)]
+    assert cluster.scheduler.now - began_at < ORDERS * (SETTINGS.sync_s[0] + WAIT_S / 2)
+    assert [index for peer, index in notices if peer == waiting.node_id] == indexes
+    assert [index for peer, index in notices if peer == other.node_id] == indexes[:1]

@@ -1,0 +1,39 @@
+"""PySyncObj's version, private names and clock."""
+
+from __future__ import annotations
+
+import ast
+import time
+from pathlib import Path
+
+import pytest
+from pysyncobj import SyncObj
+
+from raftbook.cluster.replication import syncobj
+from raftbook.errors import ConfigError
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+
+
+def test_every_private_name_that_is_used_is_there():
+    folder = Path(syncobj.__file__).parent
+    tree = ast.parse((folder / "raft_core.py").read_text() + (folder / "syncobj.py").read_text())
+    used = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
+    used |= {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
+    private = {name for name in used if name.startswith("_SyncObj__")}
+    assert len(private) > 20
+    with SimulatedCluster(seed=1) as cluster:
+        core = cluster.nodes["n1"].member.raft._core._core
+        assert [name for name in private if name not in {*vars(core), *vars(SyncObj)}] == []
+
+
+def test_another_version_is_refused(monkeypatch):
+    monkeypatch.setattr(syncobj, "version", lambda _name: "0.3.18")
+    with pytest.raises(ConfigError, match=r"pip install pysyncobj==0\.3\.17"):
+        syncobj.check_version()
+
+
+def test_the_core_reads_the_very_clock_that_the_node_reads():
+    """Its own one is not corrected by NTP: after a day the two differ by more than an election takes."""
+    clock = syncobj.use_clock(time.monotonic)
+    syncobj.use_clock(clock)
+    assert clock is time.monotonic

@@ -1,0 +1,98 @@
+"""A row with two readings is refused. A row that is unusual, but may be meant, gets a warning."""
+
+from __future__ import annotations
+
+from datetime import date
+
+import pytest
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files import OrderFileReader
+
+
+def doubts(more_names: str, *rows: str) -> tuple[list[str], list[str]]:
+    """The faults and the warnings of a table. Its rows begin at the quantity."""
+    text = f"Symbol,Side,Qty,Price{more_names}\n" + "".join(f"ACME,Buy,{row}\n" for row in rows)
+    reader = OrderFileReader(today=date(2026, 6, 10))
+    lines = reader.feed(text.encode()) + reader.finish()
+    return [line.fault for line in lines if line.fault], [note for note in reader.notes if "warning" in note]
+
+
+@pytest.mark.parametrize(
+    ("names", "rows", "fault"),
+    [
+        (",Comment", ["1,500,9.50"], "1,500 can be one number or two cells"),
+        (",Comment", ["1,500,9"], "1,500 can be"),
+        (",Account", ["1,500,9.50", "2,500,9.50"], "1,500 can be"),
+        (",Account", ["1,500,$9.50,"], "1,500 can be"),
+        (",Account", ["1,500,9.50", "5,9.50,42"], "1,500 can be"),
+        (",Account", ["5,1,250.50"], "1,250.50 can be"),
+        (",Status", ["1,5,Cancelled"], "the status is 'Cancelled', so this order has ended"),
+        (",Status,Op", ["1,5,FILLED,new"], "has ended"),
+    ],
+)
+def test_refused(names, rows, fault):
+    assert fault in doubts(names, *rows)[0][0]
+
+
+@pytest.mark.parametrize(
+    ("names", "rows", "warning"),
+    [
+        (",Account", ["1,500,9"], "line 2: warning: 1,500 is read as two cells"),
+        (",Account", ["5,9,50"], "9,50 is read as two cells"),
+        (",Account", ["2,5,9.50"], "2,5 is read as two cells"),
+        ("", ["1,500,"], "1,500 is read as two cells"),
+        (",Account", ["1,9,alice", "2,9,", "3,9"], "lines 3, 4: warning: the account is empty"),
+        (",Account", ["1,9,nan"], "'nan' looks like a lost value"),
+        (",Status", ["1,5,Storniert"], "the status is 'Storniert'"),
+        (",Status,Filled Quantity", ["3,5,open,1"], "a part was filled before"),
+        *((",Date", [f"1,5,{day}"], "is in the past") for day in ("2021-05-19 00:00:01", "19.5.2026", "1621382400000")),
+    ],
+)
+def test_sent_with_a_warning(names, rows, warning):
+    faults, (note,) = doubts(names, *rows)
+    assert (faults, warning in note) == ([], True)
+
+
+@pytest.mark.parametrize(
+    ("names", "rows"),
+    [
+        ("", ["1,500"]),
+        ("", ["1,500,", "1,9.50,"]),
+        (",Account", ["1,500,alice"]),
+        (",Account", ["1,500,42", "1,9.50,43"]),
+        (",Account", ["1,500,7.1", "1,9.50,7.2"]),
+        (",Comment", ['"1","500",9.50', "1, 500, 9.50", '"1,500",9.50,7']),
+        (",Status,Filled Quantity", ["1,5,Open,0.00", "1,5,,"]),
+        (",Status,Op", ["1,5,Cancelled,cancel"]),
+        (",Date", ["1,5,2026-06-09", "1,5,06/10/2026", "1,5,10/06/2026", "1,5,09:30", "1,5,99/99/2020"]),
+    ],
+)
+def test_sent_without_a_word(names, rows):
+    assert doubts(names, *rows) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("names", "row"),
+    [
+        (",timestamp", "3,5,2021-05-19T00:00:00Z"),
+        (",id,time", "3,5,1,2021-05-19T00:00:00Z"),
+        (",Venue,Status", "3,5,X,Filled"),
+        (",average_price,accepted_at,ended_at,reason", "3,5,,2026-06-10T00:00:00Z,2026-06-10T00:00:01Z,requested"),
+    ],
+)
+def test_a_record_of_the_past_gets_no_advice_that_would_make_orders_of_it(names, row):
+    with pytest.raises(InvalidCommandError, match="a record of trades or of past orders") as refusal:
+        doubts(names, row)
+    assert "delete" not in str(refusal.value)
+
+
+def test_the_price_of_a_stop_in_an_export_is_never_dropped_without_a_word():
+    names = "symbol,side,order_type,quantity,stop_price,price,filled_quantity,leaves_quantity,visible_quantity,notional"
+    reader = OrderFileReader()
+    text = f"{names},status\nACME,buy,stop,1,100,105\nACME,sell,stop,1,100,95\nACME,buy,stop,1,100,\n"
+    lines = reader.feed(text.encode()) + reader.finish()
+    assert [b'"price"' in line.text for line in lines] == [False, True, False]
+    assert [note.partition(";")[0] for note in reader.notes] == [
+        "line 2: warning: the price is left out, since the exchange sets that of a stop that buys"
+    ]

@@ -1,0 +1,167 @@
+"""Candles in the layouts of the usual sources, also as a spreadsheet saves them. All values are made up."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import pytest
+
+from raftbook.errors import ConfigError, PriceFileError
+from raftbook.formats.price_files import read_recording
+from raftbook.sandbox.options import Options
+from raftbook.sandbox.plan import plan_of
+from tests.support.number_cases import NO_NUMBERS, READ
+
+DAY_S = 86_400
+CANDLES = (
+    (141.125, 143.375, 140.625, 142.875),
+    (142.875, 144.125, 139.375, 139.625),
+    (139.625, 140.125, 138.875, 139.875),
+)
+HEAD = "Date,Open,High,Low,Close\n"
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(text):
+        (tmp_path / "a.csv").write_text(text, encoding="utf-8")
+        return read_recording(tmp_path / "a.csv", tmp_path / "spool")
+
+    return read
+
+
+def rows(form, step_s, order=1):
+    """`form` has a row's time as at, ms, serial, part and clock, and its prices as p, or as o, h, l and c."""
+    lines = []
+    for number, prices in enumerate(CANDLES):
+        at = datetime(2024, 3, 12, tzinfo=UTC) + timedelta(seconds=number * step_s)
+        serial = 45363 + number * step_s / DAY_S
+        times = {"at": at, "ms": int(at.timestamp() * 1000), "serial": serial, "part": serial % 1}
+        values = {"p": ",".join(map(str, prices)), **dict(zip("ohlc", prices, strict=True))}
+        lines.append(form.format(**values, **times, clock=int(f"{at:%H%M%S}")))
+    return "".join(f"{line}\n" for line in lines[::order])
+
+
+def opens(recording):
+    return list(recording.points())[::4]
+
+
+INVESTING = '"{at:%m/%d/%Y}","{c}","{o}","{h}","{l}","1.25K","0.10%"'
+EUROPEAN = rows(INVESTING.replace("m/%d", "d/%m"), DAY_S, -1).replace(".", ",").replace("/", ".")
+CRYPTO = "https://example.com\nunix,date,symbol,open,high,low,close,Volume BTC\n"
+MT5 = "<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>,<TICKVOL>,<VOL>,<SPREAD>\n"
+LAYOUTS = {
+    "Yahoo": (DAY_S, "Date,Open,High,Low,Close,Adj Close,Volume\n" + rows("{at:%F},{p},1,7", DAY_S)),
+    "Investing.com": (DAY_S, '"Date","Price","Open","High","Low","Vol.","Change %"\n' + rows(INVESTING, DAY_S, -1)),
+    "Investing.com in German": (DAY_S, "Datum,Zuletzt,Eröffn.,Hoch,Tief,Vol.,+/- %\n" + EUROPEAN),
+    "Investing.com in Spanish": (DAY_S, "Fecha,Último,Apertura,Máximo,Mínimo,Vol.,% var.\n" + EUROPEAN),
+    "Investing.com in French": (DAY_S, "Date,Dernier,Ouv.,Plus Haut,Plus Bas,Vol.,Variation %\n" + EUROPEAN),
+    "MetaTrader 4": (60, rows("{at:%Y.%m.%d,%H:%M},{p},7", 60)),
+    "MetaTrader 4 from a spreadsheet": (60, rows("{at:%m/%d/%Y,%I:%M:%S %p},{p},7", 60)),
+    "MetaTrader 4 with serial numbers": (60, rows("45363,{part:.9f},{p},7", 60)),
+    "MetaTrader 5": (60, (MT5 + rows("{at:%Y.%m.%d,%T},{p},7,0,2", 60)).replace(",", "\t")),
+    "MetaTrader 5 without leading zeros": (3600, MT5 + rows("{at:%Y%m%d},{clock},{p},7,0,2", 3600)),
+    "CryptoDataDownload": (3600, CRYPTO + rows("{ms},{at:%F %T},BTC/USD,{p},7", 3600, -1)),
+    "CryptoDataDownload with rounded times": (3600, CRYPTO + rows("{ms:.5E},{at:%m/%d/%Y %H:%M},BTC/USD,{p},7", 3600)),
+    "CryptoDataDownload with hours": (3600, HEAD + rows("{at:%F %I-%p},{p}", 3600, -1)),
+    "Kaggle": (60, "Timestamp,Open,High,Low,Close,Volume_(BTC)\n" + rows("{at:%s}.0,{p},7", 60)),
+    "a time of day called timestamp": (60, "Date,Timestamp,Open,High,Low,Close\n" + rows("{at:%Y%m%d,%T},{p}", 60)),
+    "units": (DAY_S, "Date,Open in CHF,High CHF,Low [CHF],Close (CHF)\n" + rows("{at:%F},{p}", DAY_S)),
+    "serial numbers": (60, HEAD + rows("{serial:.5f},{p}", 60)),
+    "serial numbers without names": (DAY_S, rows("{serial:.0f},{p}", DAY_S)),
+    **{
+        f"dates as {form}": (DAY_S, HEAD + rows(f'"{{at:{form}}}",{{p}}', DAY_S))
+        for form in ("%d%b%Y", "%d/%b/%y", "%a %b %d %Y", "%Y-%b-%d", "%d. März %Y", "%d. %m. %Y", "%Y年%m月%d日")
+    },
+}
+
+
+@pytest.mark.parametrize("name", LAYOUTS)
+def test_each_layout_gives_the_same_candles(name, read):
+    step_s, text = LAYOUTS[name]
+    recording = read(text)
+    assert opens(recording) == [(number * step_s, prices[0]) for number, prices in enumerate(CANDLES)]
+    assert {price for _, price in recording.points()} == {price for prices in CANDLES for price in prices}
+
+
+SOUND = HEAD + rows("{at:%F},{p}", DAY_S)
+
+
+@pytest.mark.parametrize(
+    ("row", "note"),
+    [
+        *((f"2024-03-15{f',{cell}' * 4}", "a price is missing") for cell in ("null", "", "-", "#N/A", "0", "-3")),
+        ("2024-03-15,0,140,139,140", "a price is missing"),
+        ("2024-03-15,NaN,NaN,NaN,NaN", "NaN instead of prices"),
+        ("2024-03-13,142.875,144.125,139.375,139.625", "the same candle again"),
+        ("2024-03-14,139.5,141,138,140", "a second candle for the same time"),
+        ("2024-03-15,140,139,141,140", "the prices are far outside"),
+        ("2024-03-15,140,141,139,1400", "the prices are far outside"),
+        ("2024-03-15,0.25 Dividend", "a dividend"),
+        *((row, "no time") for row in ("Total,9,9,9,9", ",9,9,9,9", "Highest: 144.1,Lowest: 138.8", "As of 2024")),
+    ],
+)
+def test_an_odd_row_is_skipped_with_a_note(row, note, read):
+    expected = list(read(SOUND).points())
+    recording = read(f"{SOUND}{row}\n")
+    assert list(recording.points()) == expected
+    (written,) = recording.notes
+    assert f"a.csv: 1 row skipped: {note}" in written
+    assert written.endswith("(line 5)")
+
+
+def test_a_candle_is_widened_to_an_open_just_outside_it(read):
+    recording = read(f"{SOUND}2024-03-15,138.5,141,139,140\n")
+    assert [price for _, price in recording.points()][-4:] == [138.5, 138.5, 141, 140]
+    assert "1 row mended" in recording.notes[0]
+
+
+@pytest.mark.parametrize("cells", ["null,null,null,null", "NaN,NaN,NaN,NaN", "140,139,141,140", "138.5,141,139,140"])
+def test_a_file_that_is_mostly_damaged_is_refused(cells, read):
+    with pytest.raises(PriceFileError, match=r"line 5: the .*; too many rows are damaged \(4 of 7\)"):
+        read(SOUND + "".join(f"2024-03-{day},{cells}\n" for day in range(15, 19)))
+
+
+def test_minutes_without_trades_may_be_most_of_a_file(read):
+    lines = (f"{1710201600 + 60 * n},{'NaN,NaN,NaN,NaN' if n % 10 else '5,6,4,5'}\n" for n in range(20))
+    recording = read(HEAD + "".join(lines))
+    assert [time for time, _ in recording.points()][3:5] == [59.999, 600]
+    assert recording.notes[0].endswith("18 rows skipped: NaN instead of prices (line 3, line 4, line 5, …)")
+
+
+def test_the_candles_of_two_markets_are_not_mixed(read):
+    with pytest.raises(PriceFileError, match="line 5: two candles have the time '2024-03-12'; use a file for each"):
+        read(f"{SOUND}2024-03-12,5,6,4,5\n")
+
+
+@pytest.mark.parametrize(
+    ("dates", "days"),
+    [
+        pytest.param("11/01/24 12/01/24 01/02/24", 21, id="only one reading is sorted"),
+        pytest.param("03/04/24 03/05/24 03/06/24", 2, id="days follow each other"),
+        pytest.param("04/01/24 05/01/24 08/01/24", 4, id="a weekend"),
+        pytest.param("11/01/23 12/01/23 01/01/24", 61, id="months follow each other"),
+        pytest.param("11.04.2024 12.04.2024", 1, id="points"),
+        pytest.param("04.11.2024 04.12.2024 04/13/2024", 2, id="a spreadsheet has changed some"),
+    ],
+)
+def test_the_whole_column_decides_day_or_month(dates, days, read):
+    assert opens(read(HEAD + "".join(f"{date},5,6,4,5\n" for date in dates.split())))[-1][0] == days * DAY_S
+
+
+def test_prices_are_read_by_the_common_cases(read):
+    for text, number in READ.items():
+        recording = read(f"time;price\n1710201600;{text}\n1710201601;7\n1710201602;7\n")
+        assert recording.first_price == (Decimal(number) if Decimal(number) > 0 else 7), text
+    for text in filter(str.isascii, NO_NUMBERS):
+        with pytest.raises(PriceFileError, match="line 2: the price is"):
+            read(f"time;price\n1710201600;{text}\n1710201601;7\n1710201602;7\n")
+
+
+@pytest.mark.parametrize("text", ["time,Price (EUR)\n1710201600,50000\n", "time,price\n1710201600,€50000\n"])
+def test_the_currency_of_the_prices_must_fit_the_symbol(text, tmp_path):
+    (tmp_path / "a.csv").write_text(text, encoding="utf-8")
+    assert plan_of(Options(prices=(f"BTC/EUR={tmp_path}/a.csv",)), tmp_path).prices["BTCEUR"] == 50_000
+    with pytest.raises(ConfigError, match="which does not fit USDT"):
+        plan_of(Options(prices=(f"BTCUSDT={tmp_path}/a.csv",)), tmp_path)

@@ -1,0 +1,261 @@
+"""A ledger has the balances of the exchange, or none, whatever has happened to the file."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import closing
+from random import Random
+
+import msgspec
+import pytest
+
+from raftbook.records.history import ledger, sections
+from raftbook.records.history import store as store_module
+from raftbook.records.history.items import place_of
+from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.records.history.questions import Balances, Find, FindBalances, FindFees, FindLedger, Lines
+from raftbook.records.history.store import Store
+from raftbook.vocabulary.codes import TRADE, TRANSFERRED
+from raftbook.vocabulary.event_bytes import encode_plain, of_kind
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
+from raftbook.vocabulary.types import MAX_INTEGER, FeeAsset, Number, Side, TransferType
+from tests.records.history.earlier_file import write_earlier_file
+from tests.records.history.money_market import ACCOUNTS, ASSETS, money_market
+from tests.records.history.played import START_NS, Played
+from tests.records.history.test_index import pack, work_of
+from tests.support.direct_history import answered
+
+pytestmark = pytest.mark.xdist_group("history")
+
+
+@pytest.fixture(autouse=True)
+def deep_tree(monkeypatch):
+    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 4)
+    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 5)
+    monkeypatch.setattr(store_module, "BLOCKS_CONVERTED_AT_ONCE", 2)
+    monkeypatch.setattr(sections, "BLOCKS_PER_SECTION", 6)
+    monkeypatch.setattr(sections, "CHILDREN", 3)
+
+
+def holdings_of(played: Played, account: str, index: int) -> Holdings:
+    balances = [one for one in played.balances[index] if one.account == account]
+    return Holdings(index, balances, played.exchange.instruments, played.exchange.assets)
+
+
+def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[Line]:
+    """From all pages, oldest first. Questions and answers are encoded, as between a node and its history."""
+    found, cursor = [], None
+    while True:
+        question = FindLedger(account, asset, holdings, Find("transfers", limit, cursor=cursor, **page))
+        lines = answered(store, msgspec.msgpack.decode(encode_plain(question), type=FindLedger))
+        found += msgspec.msgpack.decode(encode_plain(lines), type=Lines).lines
+        if (cursor := lines.cursor) is None:
+            return [line._replace(block=0, position=0) for line in (found[::-1] if page.get("newest_first") else found)]
+
+
+def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
+    """The lines of a whole history. After each entry, they add up to the balances of the exchange."""
+    with closing(Store(path, is_durable=False)) as store:
+        store.add(played.index, played.items())
+        ledgers = {name: lines_of(store, name, holdings_of(played, name, played.index)) for name in ACCOUNTS}
+    waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line.place)
+    waiting.reverse()
+    totals = Counter()
+    for index, balances in played.balances.items():
+        while waiting and waiting[-1].place.log_index == index:
+            line = waiting.pop()
+            account, asset, amount, *_ = line.change
+            totals[account, asset] += amount.mantissa
+            assert line.balance == Number(totals[account, asset], ASSETS[asset])
+        assert totals == Counter({(one.account, one.asset): one.balance.mantissa for one in balances})
+    return ledgers
+
+
+def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap")) -> Store:
+    """A file after a random life."""
+    if earlier := numbers.choice((0, 0, 30, 90)):
+        write_earlier_file(path, played.items(earlier), earlier, items_per_block=20)
+    store = Store(path, is_durable=False)
+    steps = ("add", "add", "add", "pack", "pack", "convert", "convert", "reopen", "cut", "cut", *losses)
+    for step in ("add", *numbers.choices(steps, k=8), "add"):
+        size = numbers.randint(1, 60)
+        index = min(played.index, store.index + size)
+        if step == "add":
+            store.add(index, played.items(index, after=store.index))
+        elif step == "gap":
+            store.skip(index, of_kind(played.items(index), TRADE)[-5:])
+        elif step == "pack":
+            for _ in range(size):
+                store.pack()
+        elif step == "convert" and not store.is_converted:
+            store.convert()
+        elif step == "reopen":
+            store.close()
+            store = Store(path, is_durable=False)
+        elif step == "cut":
+            store.cut(max(store.extent.removed_up_to, store.index - size))
+        elif step == "remove":
+            store.remove_oldest()
+        elif step == "expire":
+            while store.remove_before(played.told[size].timestamp):
+                pass
+    return store
+
+
+@pytest.mark.parametrize(
+    ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
+)
+def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhere(tmp_path, seed, lives):
+    played, numbers = money_market(seed), Random(seed)
+    true = true_ledgers(played, tmp_path / "whole")
+    assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
+    assert any(line.change.cause == "settlement" for lines in true.values() for line in lines)
+    assert any(trade.taker_closed_quantity or trade.maker_closed_quantity for trade in played.trades)
+    for life in range(lives):
+        with closing(live(tmp_path / str(life), played, numbers)) as store:
+            extent = store.extent
+            holes = [(0, extent.removed_up_to), *extent.gaps]
+            for account in ACCOUNTS:
+                index = max(1, store.index - numbers.choice((0, 0, 7)))  # The history may be ahead of the question.
+                asset, since = numbers.choice((None, *ASSETS)), played.told[numbers.choice((1, 1, 70))].timestamp
+                page = {"limit": numbers.choice((11, 40)), "newest_first": numbers.random() < 0.5, "from_time": since}
+                found = lines_of(store, account, holdings_of(played, account, index), asset, **page)
+                expected, kept = [], {*found}
+                for line in true[account]:
+                    at, time = line.place
+                    if at <= index and time >= since and asset in (None, line.change.asset):
+                        lacks_before = any(after < min(at, up_to) for after, up_to in holes)
+                        lacks_after = any(up_to >= at for _, up_to in holes)
+                        one = line._replace(balance=None) if lacks_before and lacks_after else line
+                        if one in kept or not any(after < at <= up_to for after, up_to in holes):
+                            expected.append(one)
+                assert found == expected, (life, account, extent)
+
+
+@pytest.mark.parametrize(
+    ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
+)
+def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_side_to_be_whole(tmp_path, seed, lives):
+    played, numbers = money_market(seed), Random(seed)
+    true, places = true_ledgers(played, tmp_path / "whole"), [*map(place_of, played.items())]
+    for life in range(lives):
+        with closing(live(tmp_path / str(life), played, numbers)) as store:
+            holes = [(after, up_to) for after, up_to in ((0, store.extent.removed_up_to), *store.extent.gaps) if up_to]
+            for account in ACCOUNTS * 4:
+                index = max(1, store.index - numbers.choice((0, 0, 7)))  # The history may be ahead of the question.
+                before = played.told[numbers.randint(1, index)].timestamp - numbers.randint(0, 1)
+                question = encode_plain(FindBalances(account, before, holdings_of(played, account, index)))
+                answer = encode_plain(answered(store, msgspec.msgpack.decode(question, type=FindBalances)))
+                found = msgspec.msgpack.decode(answer, type=Balances).balances
+                last = {line.change.asset: line.balance for line in true[account] if line.place.timestamp < before}
+                earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
+                later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
+                is_whole_before = all(later <= after for after, _ in holes)
+                is_whole_after = all(up_to < earlier for _, up_to in holes)
+                expected = {asset: balance for asset, balance in last.items() if balance.mantissa}
+                assert found == (expected if is_whole_before or is_whole_after else None), (life, account, holes)
+
+
+def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):
+    played, numbers, outcomes = money_market(), Random(1), set()
+    lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
+    collected = [line for line in lines if line.change.cause == "fee" and line.change.order_id is None]
+    for life in range(12):
+        with closing(live(tmp_path / str(life), played, numbers, () if life % 3 else ("gap",))) as store:
+            store.add(played.index, played.items(after=store.index))
+            if life % 2:
+                pack(store)
+            row = answered(store, FindFees()).row
+            assert (row is None) == (store.extent.complete_from > 0 or not store.is_converted)
+        outcomes.add(row is None)
+        if row is not None:
+            sums = Sums()
+            sums.add_row(COLLECTED, row)
+            fees = sums.fees(played.exchange.instruments, played.exchange.assets)
+            for asset in ASSETS:
+                assert fees[asset] == sum(
+                    fine_units(*one.change.amount) for one in collected if one.change.asset == asset
+                )
+    assert outcomes == {True, False}
+
+
+def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
+    """Earlier releases have kept some items twice."""
+    played = money_market()
+    items = played.items(20)
+    deposit = of_kind(items, TRANSFERRED)[0]
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
+        store.add(20, [deposit, *items])
+        lines = lines_of(store, "alice", holdings_of(played, "alice", 20))
+    assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
+
+
+def test_far_from_both_ends_of_an_unconverted_file_there_is_no_balance(tmp_path, monkeypatch):
+    monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
+    played, path = money_market(), tmp_path / "history.sqlite"
+    write_earlier_file(path, played.items(60), 60, items_per_block=20)
+    with closing(Store(path, is_durable=False)) as store:
+        before = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
+        while not store.is_converted:
+            store.convert()
+        after = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
+    assert (before[0], before[-1]) == (after[0], after[-1])
+    assert {old == new for old, new in zip(before, after, strict=True)} == {True, False}
+    assert all(new.balance and old.balance in (None, new.balance) for old, new in zip(before, after, strict=True))
+
+
+def test_a_line_has_the_decimals_that_its_asset_had_then(tmp_path):
+    moves = (("DEPOSIT", (15, 1)), ("WITHDRAW", (15, 1)), ("DEPOSIT", (MAX_INTEGER, 0)))
+    items = [
+        encode_plain((TRANSFERRED, index, index, TransferType[op], "a", "X", amount, f"r{index}", None, False))
+        for index, (op, amount) in enumerate(moves, 1)
+    ]
+    most = Number(MAX_INTEGER, 0)
+    holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], {}, {"X": AssetRecord("X", 0)})
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
+        store.add(3, items)
+        assert [line.balance for line in lines_of(store, "a", holdings)] == [(15, 1), (0, 1), most]
+
+
+# --- Work -------------------------------------------------------------------------------------------------------------
+
+
+def long_history(path, trade_count: int) -> Store:
+    """`busy` trades ACME all the time, and gets USD. Only the first trade has another symbol, or a buyer's fee."""
+    items = []
+    for number in range(1, trade_count + 1):
+        place, (symbol, fee) = (number, START_NS + number), ("BETA", 1) if number == 1 else ("ACME", 0)
+        sides = (1, "m", "other", 2, "t", "busy", Side.BUY, False, (1, 0), (fee, 0), "USD", symbol)
+        items.append((TRADE, symbol, number, *place, number, 10, 5, *sides))
+        items.append((TRANSFERRED, *place, TransferType.DEPOSIT, "busy", "USD", (50, 0), "r", None, False))
+    store = Store(path, is_durable=False)
+    store.add(trade_count, [*map(encode_plain, items)])
+    pack(store)
+    return store
+
+
+def long_questions(trade_count: int) -> list[FindLedger | FindFees]:
+    backed = {"quote_asset": "USD", "fee_account": "fees", "fee_asset": FeeAsset.RECEIVED}
+    instruments = {name: Instrument(name, 0, 0, 1, 1, base_asset=name, **backed) for name in ("ACME", "BETA")}
+    holdings = Holdings(trade_count, [], instruments, {name: AssetRecord(name, 0) for name in ("USD", *instruments)})
+    pages = [
+        FindLedger(account, asset, holdings, Find("transfers", 3, newest_first=newest_first, **period))
+        for account in ("busy", "fees", "nobody")
+        for asset in (None, "ACME", "BETA")
+        for newest_first in (False, True)
+        for period in ({}, {"from_time": START_NS + trade_count // 2}, {"to_time": START_NS + trade_count // 2})
+    ]
+    return [*pages, FindFees()]
+
+
+@pytest.mark.campaign
+def test_no_page_takes_more_work_in_a_long_history(tmp_path, monkeypatch):
+    """It is 27 times as long, so its tree has twice as many levels. Only those may cost something."""
+    few, many = 12 * 27 + 5, 12 * 27 * 27 + 5
+    with closing(long_history(tmp_path / "a", few)) as short, closing(long_history(tmp_path / "b", many)) as long:
+        for of_short, of_long in zip(long_questions(few), long_questions(many), strict=True):
+            blocks, instructions = work_of(short, of_short, monkeypatch)
+            later_blocks, later_instructions = work_of(long, of_long, monkeypatch)
+            assert later_blocks <= blocks + 2, of_long
+            assert later_instructions <= 2.5 * instructions, of_long

@@ -1,0 +1,96 @@
+"""Lists, client order ids that are used again, and orders that run out of book, as the history tells of them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import closing
+
+import pytest
+
+from raftbook.records.history import store as store_module
+from raftbook.records.history.questions import Find, FindAcceptances
+from raftbook.records.history.selection import order_id_in
+from raftbook.records.history.store import Store
+from raftbook.serving.desk.list_pasts import find_lists, known_lists
+from raftbook.vocabulary.types import OrderStatus, Reason
+from tests.engine.script_commands import parse_command
+from tests.records.history.money_market import money_market
+from tests.records.history.test_questions import fills_of, order_of, pages, trade_of
+from tests.support.direct_history import answered
+from tests.support.memory_node import MemoryNode
+
+
+@pytest.fixture
+def store(tmp_path, monkeypatch):
+    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 8)
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
+        yield store
+
+
+def acceptances(played) -> dict[int, int]:
+    return played.live | {ended.order.order_id: ended.accepted_at for ended in played.ended}
+
+
+def test_ends_fills_acceptances_and_lists_are_what_the_exchange_did(store):
+    played = money_market()
+    store.add(played.index, played.items())
+    ended = [one.order for one in played.ended]
+    assert any(one.status is OrderStatus.CANCELED and one.filled_quantity == one.quantity for one in ended)
+    assert max(Counter((one.account, one.client_order_id) for one in ended).values()) > 1
+
+    found = [order_of(answer) for answer in pages(store, Find("orders", 100))]
+    assert sorted(found, key=lambda one: one[2].order_id) == sorted(played.ended, key=lambda one: one.order.order_id)
+    assert [(trade_of(answer), answer.note) for answer in pages(store, Find("fills", 100))] == fills_of(played)
+    times = acceptances(played)
+    assert answered(store, FindAcceptances((*times,))).times == [*times.values()]
+
+    firsts = [one for one in played.exchange.orders("bob", open_only=False) if one.list_id == one.order_id]
+    middle = firsts[len(firsts) // 2].order_id
+    for conditions, expected in (
+        ({}, firsts),
+        ({"newest_first": True}, firsts[::-1]),
+        ({"symbol": "COIN"}, [one for one in firsts if one.symbol == "COIN"]),
+        ({"from_list_id": middle}, [one for one in firsts if one.order_id >= middle]),
+        ({"to_time": times[middle]}, [one for one in firsts if times[one.order_id] < times[middle]]),
+    ):
+        answers = pages(store, Find("lists", 7, ("bob",), **conditions))
+        assert [order_id_in(answer.item) for answer in answers] == [one.order_id for one in expected] != []
+
+
+@pytest.mark.parametrize("end", [100, 101, 150])
+def test_an_order_that_was_accepted_in_a_gap_has_no_time(store, end):
+    played = money_market()
+    store.add(50, played.items(50))
+    store.skip(100)
+    store.add(end, played.items(end, after=100))
+    before, within, after = (played.told[index].timestamp for index in (45, 50, 100))
+    times = {order_id: time for order_id, time in acceptances(played).items() if time <= played.told[end].timestamp}
+    for true, found in zip(times.values(), answered(store, FindAcceptances((*times,))).times, strict=True):
+        assert found in ((true,) if true <= before or true > after else (true, 0) if true <= within else (0,))
+
+
+async def test_the_orders_of_a_list_are_read_also_when_the_exchange_has_forgotten_some():
+    node = MemoryNode()
+    pair = "alice oco ACME id=p [sell 5 @ 110, sell 5 stop=90]"
+    for line in (
+        "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1",
+        pair,
+        "alice oto ACME id=e [buy 1 @ 80, sell @ 120]",
+        pair,
+        "bob buy 1 ACME @ 110 id=b",
+        "alice otoco ACME id=t [buy 1 @ 70, sell @ 120, sell stop=60]",
+    ):
+        node.execute(parse_command(line))
+    exchange = node.state.exchange
+    expected = [[exchange.order(order_id) for order_id in ids] for ids in ((1, 2), (3, 4), (6, 7, 8))]
+    exchange.registry.closed.kept = 1
+    node.execute(*(parse_command(f"bob buy 1 ACME @ 1 ioc id=x{number}") for number in range(60)))
+    assert exchange.order(2) is None
+
+    lists = await find_lists(node, Find("lists", 10, ("alice",)))
+    assert [[one.order for one in orders] for orders in lists] == expected
+    assert lists[0][1].reason == Reason.OCO
+    times = [{one.accepted_at for one in orders} for orders in lists]
+    assert [len(of_list - {0}) for of_list in times] == [*map(len, times)] == [1, 1, 1]
+    assert await known_lists(node, "alice", (0, 1, 2, 5, 7, 2**63 - 1)) == lists[:1]
+    assert await known_lists(node, "bob", (1, 5)) == []

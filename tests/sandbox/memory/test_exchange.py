@@ -1,0 +1,274 @@
+"""An exchange in memory answers as a cluster does, by its own clock, and the same in each run."""
+
+from __future__ import annotations
+
+import asyncio
+import doctest
+import os
+import signal
+import socket
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from functools import partial
+
+import httpx
+import numpy as np
+import pytest
+from msgspec.structs import replace
+
+import raftbook
+from raftbook.client import RaftbookClient
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.errors import ConfigError, ProblemError, UnreachableError
+from raftbook.sandbox.memory.history import MemoryHistory
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.vocabulary.commands import SetSchedule
+from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY
+from raftbook_bench.neighbours import held_contract
+from tests.support.memory_node import MemoryNode
+
+S = 10**9
+ORDER = {"symbol": "BTCUSDT", "account": "alice", "side": "buy", "price": "100", "quantity": "1"}
+
+
+@pytest.fixture
+def exchange():
+    with raftbook.in_memory("spot") as exchange:
+        yield exchange
+
+
+def test_the_examples_of_the_page_hold():
+    result = doctest.testfile(str(PROJECT_FOLDER / "docs" / "in-memory.md"), module_relative=False)
+    assert result.attempted > 5
+    assert result.failed == 0
+
+
+STRATEGY = (
+    lambda it: it.sell("BTCUSDT", "0.5", price=60_000, account="bob", client_order_id="b1"),
+    lambda it: it.buy("BTCUSDT", 0.1, account="alice", client_order_id="a1"),
+    lambda it: it.buy("BTCUSDT", 0.1, account="alice", client_order_id="a1"),
+    lambda it: it.buy("BTCUSDT", 50, price=59_000, account="alice", client_order_id="a2"),
+    lambda it: it.buy("BTCUSDT", 0.1, price=0.1 + 0.2, client_order_id="a3"),
+    lambda it: it.buy("BTCUSD", 1, client_order_id="a4"),
+    lambda it: it.replace("bob", client_order_id="b1", price=60_001),
+    lambda it: it.order(account="bob", client_order_id="b1"),
+    lambda it: it.book("BTCUSDT", level=3),
+    lambda it: it.cancel_all("bob"),
+    lambda it: it.orders(status="all"),
+    lambda it: it.fills(account="alice"),
+    lambda it: it.ledger(account="alice"),
+    lambda it: it.balances(),
+    lambda it: it.instruments(),
+)
+
+
+def timeless(answer):
+    if isinstance(answer, dict):
+        own = ("timestamp", "log_index", "origin", "accepted_at", "ended_at")
+        return {name: timeless(value) for name, value in answer.items() if name not in own}
+    return [*map(timeless, answer)] if isinstance(answer, list) else answer
+
+
+async def test_a_strategy_gets_the_answers_of_a_node_also_while_a_loop_runs(exchange):
+    transport = httpx.ASGITransport(NodeApp(MemoryNode(load_config("spot", {}))))
+    async with RaftbookClient(transport=transport) as client:
+        for step in STRATEGY:
+            assert timeless(step(exchange)) == timeless(await step(client))
+    assert asyncio.current_task() is not None
+
+
+def test_two_exchanges_share_nothing_and_run_alike_without_process_socket_thread_or_file(monkeypatch, tmp_path):
+    raftbook.in_memory().close()  # Its imports may need these.
+    for owner, name in ((socket, "socket"), (subprocess, "Popen"), (os, "fork"), (threading, "Thread"), (os, "mkdir")):
+        monkeypatch.setattr(owner, name, None)
+    monkeypatch.chdir(tmp_path)
+    descriptors = os.listdir("/proc/self/fd")  # noqa: PTH208
+    with raftbook.in_memory() as one, raftbook.in_memory() as other:
+        runs = []
+        for exchange in (one, other):
+            with exchange.local_book("BTCUSDT") as book, exchange.session() as session:
+                sent = session.send(ORDER).result()
+                exchange.advance(1.5)
+                sold = exchange.sell("BTCUSDT", 0.25)
+                piped = list(exchange.pipeline(iter([ORDER] * 3), batch=2))
+                assert [position for position, _ in piped] == [0, 1, 2]
+                assert book.bids == [("100.00", "3.75000")]
+                runs.append([sent, sold, piped, exchange.fills(), exchange.tickers(), exchange.node(state_digest=True)])
+                assert exchange.verify().agree
+        assert runs[0] == runs[1]
+        assert len(os.listdir("/proc/self/fd")) <= len(descriptors)  # noqa: PTH208
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_only_advance_moves_the_clock():
+    start = datetime(2030, 5, 6, tzinfo=UTC)
+    with raftbook.in_memory("spot", start=start) as exchange, exchange.own_orders("alice") as own:
+        began = exchange.log_time_now
+        assert began == start.timestamp() * S
+        next(own)
+        report = exchange.submit({**ORDER, "expire_time": start + timedelta(seconds=90)})
+        exchange.submit({**ORDER, "account": "bob"})
+        exchange.cancel_after("bob", 120)
+        assert (report["timestamp"], exchange.log_time_now) == (began, began)
+        for seconds in (np.float32(0.1), timedelta(minutes=1)):
+            exchange.sell("BTCUSDT", 0.1)
+            exchange.advance(seconds=seconds)
+        exchange.sell("BTCUSDT", 0.1)
+        assert exchange.log_time_now == began + 60_100_000_000
+        assert [candle["start"] for candle in exchange.candles("BTCUSDT")] == [began, began + 60 * S]
+        assert len(exchange.orders()) == 2
+        exchange.advance(10 * 365 * 86_400)
+        assert exchange.orders() == []
+        *_, expiry = (next(own)["events"][-1] for _ in range(5))
+        assert (expiry["status"], expiry["timestamp"]) == ("expired", began + 90 * S)
+        assert exchange.submit(ORDER)["status"] == "accepted"
+
+
+def test_feeds_have_all_that_happened_and_never_wait_for_ever(exchange):
+    with exchange.feed("trades", "BTCUSDT") as trades, exchange.local_book("BTCUSDT", interval_ms=1000) as slow:
+        assert next(trades)["type"] == "snapshot"
+        before = exchange.log_time_now
+        for wait in (lambda: next(trades), slow.changed):
+            with pytest.raises(TimeoutError, match=r"call advance\(\) first"):
+                wait()
+        with pytest.raises(TimeoutError):
+            slow.changed(timeout_s=1)
+        assert exchange.log_time_now == before
+        exchange.submit_many([{**ORDER, "price": price, "quantity": "0.001"} for price in range(1, 101)])
+        exchange.sell("BTCUSDT", "0.09")
+        assert [next(trades)["trade_id"] for _ in range(90)] == list(range(1, 91))
+        exchange.advance(1)
+        assert len(slow.bids) == 10
+        with pytest.raises(RuntimeError, match="while it runs"):
+            slow.wait_until(lambda _: exchange.orders())
+    with exchange.session(cancel_on_disconnect="alice") as session:
+        session.submit(ORDER)
+    assert exchange.orders() == []
+    with pytest.raises(ProblemError, match="did you mean BTCUSDT"):
+        next(exchange.feed("book", "BTCUSD"))
+
+
+def test_the_traders_follow_the_seed_and_fill_the_orders_on_their_way():
+    spot = load_config("spot", {})
+    config = replace(spot, instruments=spot.instruments[:1])
+
+    def run(seed):
+        with raftbook.in_memory(config, traders=True, seed=seed) as exchange:
+            book = exchange.book("BTCUSDT")
+            assert min(len(book["bids"]), len(book["asks"])) >= 20
+            opening = exchange.trades("BTCUSDT")
+            exchange.advance(0.5)
+            assert exchange.trades("BTCUSDT") == opening
+            exchange.advance(0.5)
+            assert len(exchange.trades("BTCUSDT")) > len(opening)
+            exchange.set_price("BTCUSDT", np.float64(60_000))
+            exchange.buy("BTCUSDT", 1, price="59999.99", account="alice")
+            exchange.sell("BTCUSDT", 1, price="60000.01", account="bob")
+            exchange.advance(4)
+            assert len(exchange.orders(account="alice") + exchange.orders(account="bob")) == 1
+            return exchange.trades("BTCUSDT")
+
+    assert run(1) == run(1) != run(2)
+
+
+def test_the_traders_go_on_without_an_instrument_that_has_ended():
+    config = replace(load_config("spot", {}), schedules=(SetSchedule("ETHBTC", end_time=1),))
+    with raftbook.in_memory(config, traders=True) as exchange:
+        exchange.advance(2)
+        exchange.set_price("BTCUSDT", 61_000)
+        assert exchange.trades("ETHBTC") == []
+        with pytest.raises(ProblemError, match="ended, so its price cannot move; use another"):
+            exchange.set_price("ETHBTC", "0.05")
+
+
+def test_set_price_keeps_the_cross_rates_and_says_what_it_cannot_do(exchange):
+    with pytest.raises(ValueError, match="traders=True"):
+        exchange.set_price("BTCUSDT", 1)
+    with pytest.raises(ConfigError, match="the traders need"):
+        raftbook.in_memory("single", traders=True)
+    with raftbook.in_memory(traders=True) as living:
+        living.set_price("BTCUSDT", "62500")
+        lasts = [living.trades(symbol)[-1]["price"] for symbol in ("BTCUSDT", "ETHUSDT", "ETHBTC")]
+        assert lasts == ["62500.00", "3000.00", "0.04800"]
+        for symbol, price in (("BTCUSD", 1), ("BTCUSDT", float("nan")), ("BTCUSDT", -1), ("BTCUSDT", 60_000.001)):
+            with pytest.raises(ProblemError):
+                living.set_price(symbol, price)
+        with pytest.raises(ValueError, match=r"^price: expected a number"):
+            living.set_price("BTCUSDT", None)
+        living.set_status("ETHUSDT", "halted")
+        with pytest.raises(ProblemError, match="halted"):
+            living.set_price("ETHUSDT", 3001)
+        living.advance(2)
+
+
+def test_threads_take_turns(exchange):
+    with ThreadPoolExecutor(3) as threads:
+        reports = threads.map(exchange.submit, [ORDER] * 9)
+    assert sorted(report["order"]["order_id"] for report in reports) == list(range(1, 10))
+
+
+def test_what_cannot_work_says_why(exchange):
+    for seconds in (-1, float("nan"), 1e12):
+        with pytest.raises(ValueError, match=r"^seconds: "):
+            exchange.advance(seconds)
+    for seconds in ("1", True, np.timedelta64(1, "m")):
+        with pytest.raises(TypeError, match=r"^seconds: expected a number"):
+            exchange.advance(seconds)
+    with pytest.raises(ValueError, match=r"^start: .* has no time zone"):
+        raftbook.in_memory(start="2026-01-01T00:00")
+    with pytest.raises(ConfigError, match="there is no configuration 'spto'"):
+        raftbook.in_memory("spto")
+    with pytest.raises(ProblemError, match="in memory"):
+        exchange.submit({"op": "remove_node", "node_id": "n1"})
+    with pytest.raises(ProblemError, match="has made 0 submissions"):
+        exchange.collect("n1.1", 1, 1)
+    with pytest.raises(ProblemError, match="log index 99 was not applied"):
+        exchange.book("BTCUSDT", at_least=99)
+    with pytest.raises(UnreachableError, match="in memory cannot reach"):
+        exchange.at("http://elsewhere.invalid").instruments()
+    feed = exchange.feed("book", "BTCUSDT")
+    next(feed)
+    exchange.close()
+    with pytest.raises(RuntimeError, match="closed"):
+        exchange.instruments()
+
+
+def test_a_configuration_with_keys_and_several_nodes_needs_neither():
+    with raftbook.in_memory("tls-3") as exchange:
+        assert exchange.buy("ACME", 1, price=5)["status"] == "accepted"
+
+
+def test_ctrl_c_waits_for_the_command_and_a_second_one_ends_the_exchange(exchange, monkeypatch):
+    def interrupted_order(presses):
+        def press(*_):
+            for _ in range(presses):
+                signal.raise_signal(signal.SIGINT)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(MemoryHistory, "executed", press)
+            with pytest.raises(KeyboardInterrupt):
+                exchange.submit(ORDER)
+
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background ignores the signal.
+    try:
+        interrupted_order(1)
+        assert len(exchange.orders()) == 1
+        interrupted_order(2)
+        with pytest.raises(RuntimeError, match="was interrupted"):
+            exchange.orders()
+    finally:
+        assert signal.signal(signal.SIGINT, before) is signal.default_int_handler
+
+
+def test_a_settlement_pays_all_holders_before_it_returns():
+    holders = PAYOUTS_PER_ENTRY + 2
+    with raftbook.in_memory("spot") as exchange:
+        commands = [*held_contract(holders)]
+        for first in range(0, len(commands), 500):
+            exchange._runner.call(partial(exchange._service.execute, commands[first : first + 500], "filling"))
+        exchange.submit({"op": "settle", "symbol": "RAIN", "price": "0"})
+        (last,) = exchange.settlements(limit=1)
+        assert (last["account"], last["amount"], last["profit"]) == (f"h{holders - 1}", "1.00", "0.50")

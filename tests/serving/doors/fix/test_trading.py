@@ -1,0 +1,335 @@
+"""Trading and drop copy sessions on sockets, before real nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import time
+import weakref
+
+import pytest
+
+from raftbook.cluster.member.lost_connections import SILENT_REPORTS
+from raftbook.serving.doors.fix.protocol.logged import READ_A_POLL
+from raftbook.vocabulary.commands import NewOrder, SetAccountStatus, SetStatus
+from raftbook.vocabulary.types import (
+    MOST_SESSIONS_OF_ACCOUNT,
+    AccountStatus,
+    Number,
+    OrderType,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
+from tests.support.fix_text import has, stamp, wire
+from tests.support.fix_venue import Client, Venue
+from tests.support.memory_node import MemoryNode, make_config
+
+BUY = "35=D|11={}|55=ACME|54=1|38=5|40=2|44=100|59=1"
+PAIR = "35=E|66=l|69=OCO|73=2|11=p|55=ACME|54=2|38=1|40=2|44=110|11=s|55=ACME|54=2|38=1|40=3|99=95"
+LOGON = "35=A|98=0|108=3600"
+
+
+def three() -> Venue:
+    return Venue(make_config("a:1", "b:2", "c:3"))
+
+
+async def log_on(venue: Venue, number=1, more="", sender="alice", target="RAFTBOOK") -> Client:
+    """Sends a Logon with this number, and reads nothing."""
+    client = await venue.connect(sender, target)
+    client.number = number - 1
+    client.send(LOGON + more)
+    return client
+
+
+async def expect(client: Client, *wanted: str) -> None:
+    for fields in wanted:
+        text = await asyncio.wait_for(client.next(), 10)
+        assert has(text, fields), (text, fields)
+
+
+async def check(client: Client, requests: list[str], *wanted: str) -> None:
+    answers = await asyncio.wait_for(client.ask(*requests), 10)
+    assert len(answers) == len(wanted), answers
+    assert all(map(has, answers, wanted)), answers
+
+
+def sell(venue: Venue, count: int) -> None:
+    for _ in range(count):
+        venue.order(Side.SELL, 100, 1)
+
+
+def again(text: str) -> str:
+    return f"{text}|43=Y|122={stamp(time.time() - 1)}"
+
+
+async def test_requests_their_answers_and_a_drop_copy():
+    async with Venue() as venue:
+        client, copy = await venue.log_on(target="RAFTBOOK"), await venue.log_on(target="RAFTBOOK-DC")
+        requests = [BUY.format("a"), "35=G|11=b|41=a|38=7", "35=H|11=b|790=x", "35=G|11=c|41=b|38=8", "35=D|11=d"]
+        await check(client, requests, "150=0", "150=5|41=a", "150=I|11=b|38=7|790=x", "11=c|41=b", "35=3|371=55")
+        venue.order(Side.SELL, 100, 2)
+        await check(client, [PAIR], "150=F|11=c|32=2|151=6", "66=l|11=p", "66=l|11=s")
+        await check(client, ["35=AF|584=m|585=7|54=2"], "150=I|11=p|584=m|911=2", "11=s|912=Y")
+        for request, answer in (
+            (BUY.format("a") + "|1=bob", "150=8|103=15"),
+            (BUY.format("b"), "150=8|103=6"),
+            (PAIR.replace("OCO", "ALL"), "35=N|431=7"),
+            ("35=F|11=f|41=nothing", "35=9|102=1"),
+            ("35=H|37=1", "150=I|11=c|39=1"),
+            ("35=H|37=2", "150=I|37=NONE|39=8|103=5"),
+            ("35=H|11=caf\xe9", "103=5"),
+            ("35=AF|584=m|585=1|55=NONE", "911=0|912=Y|103=1|55=[N/A]|54=7"),
+            ("35=x|320=l|559=4", "35=y|55=ACME"),
+            ("35=V|262=a", "380=3|58=a session with RAFTBOOK does not take MsgType V; send it to RAFTBOOK-MD"),
+        ):
+            await check(client, [request], answer)
+        venue.node.restore_from_itself()
+        await check(client, ["35=q|11=q|530=7"], *["150=4"] * 3, "35=r|533=3")
+        copies = ("150=0", "11=b", "11=c", "150=F", "11=p", "11=s", *["150=4"] * 3)
+        await check(copy, [BUY.format("z"), "35=AF|584=m|585=7"], *copies, "35=j|380=3", "911=0|39=8")
+        assert client.numbers == list(range(1, len(client.numbers) + 1))
+
+
+async def test_a_replace_that_the_node_refuses_has_the_status_of_its_order():
+    async with Venue() as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        requests = [BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
+        await check(client, requests, "150=0", "35=9|37=1|39=0|102=99", "150=5", "35=9|11=d|41=c|37=1|39=0")
+        venue.order(Side.SELL, 100, 2)
+        old = f"35=G|11=e|41=a|38=9|43=Y|122={stamp(time.time() - 31)}"
+        await check(client, [old, "35=G|11=f|41=b|38=-1"], "150=F", "35=9|37=1|39=1", "35=9|37=1|41=c|39=1")
+
+
+async def test_a_logout_cancels_only_the_orders_of_its_session_and_the_reports_follow_a_reset():
+    async with Venue() as venue:
+        other = await venue.log_on("alice@2", target="RAFTBOOK")
+        await check(other, [BUY.format("o")], "150=0")
+        client = await log_on(venue, more="|8013=Y|553=any|554=thing")
+        requests = [BUY.format("a"), "35=F|11=b|41=o", "35=H|11=o", "35=5"]
+        await check(client, requests, "35=A", "150=0", "35=9|102=1", "150=I|37=1", "35=5")
+        client = await log_on(venue)
+        await check(client, ["35=q|11=q|530=7"], "35=A", "150=4|11=a|58=disconnected", "35=r|533=1")
+        await check(other, [], "150=4|11=o")
+
+
+async def test_numbers_go_on_without_a_gap_until_the_client_resets_them():
+    async with Venue() as venue:
+        client = await log_on(venue)
+        await check(client, [BUY.format("a"), "35=5"], "35=A", "150=0", "35=5")
+        venue.order(Side.SELL, 100, 1)
+        client = await log_on(venue, 2, "|8013=Y")
+        await expect(client, "35=5|58=MsgSeqNum too low, expecting 4 but received 2", "")
+        assert client.numbers == [4]
+        older = await log_on(venue, 4)
+        await check(older, [], "35=A", "150=F")
+        client = await log_on(venue, 6)
+        await check(client, ["35=2|7=2|16=6"], "35=A", "150=0|43=Y", "35=4|36=6", "150=F|43=Y")
+        assert (await older.next(), older.numbers, client.numbers) == ("", [5, 6, 7], [8, 2, 3, 6, 9])
+        client.number, client.numbers = 0, []
+        await check(client, [LOGON + "|141=Y", "35=F|11=b|41=a"], "35=A|141=Y", "150=4")
+        await check(client, ["35=1|112=a"] * 1_001, *["112=a"] * 1_001)
+        await check(client, ["35=2|7=1|16=0"], "35=4|36=2", "150=4|43=Y", "35=4|36=1006")
+
+
+async def test_after_a_failure_each_report_comes_once_and_each_request_is_executed_once():
+    async with three() as venue, Venue(node=venue.node.cluster_nodes["n2"]) as failing:
+        old = await log_on(failing)
+        await expect(old, "35=A")
+        old.send(BUY.format("a"))
+        old.send("35=G|11=b|41=a|38=7")
+        await asyncio.sleep(0.01)  # The client never reads these two reports.
+        venue.node.disconnect("n2")
+        old.send("35=G|11=c|41=b|38=8")
+        await asyncio.sleep(0.01)
+        venue.order(Side.SELL, 100, 2)
+        client = await log_on(venue, 5)
+        await expect(client, "35=A", "35=2|7=4|16=0")
+        client.send("35=2|7=2|16=0")
+        await expect(client, "150=0|43=Y", "150=5|11=b|43=Y", "150=F|43=Y", "35=4|36=7")
+        client.number = 3
+        client.send(again("35=G|11=c|41=b|38=8"))
+        client.number = 6
+        await check(client, [], "150=5|11=c|38=8")
+        assert client.numbers == [5, 6, 2, 3, 4, 5, 7, 8]
+        # The replace that has waited in the intake of the failed node does nothing.
+        failing.node.connect()
+        for node in (venue.node, failing.node) * 3:
+            node.wait(0.1)
+        await expect(old, "150=0", "150=5", "")
+        assert venue.node.state.watermarks[failing.node.origin] == failing.node.taken
+        await check(client, [])
+
+
+async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
+    async with three() as venue:
+        leader, nodes = venue.node, venue.node.cluster_nodes
+
+        def fall_silent() -> None:
+            leader.disconnect("n2")
+            for _ in range(SILENT_REPORTS - 2):
+                leader._exchange_reports()
+            assert leader.state.exchange.orders()
+            for _ in range(3):
+                leader._exchange_reports()
+
+        def restart() -> None:
+            leader._member._lost_connections.connected("n3", 2)
+            leader._exchange_reports()
+
+        for node_id, end in (("n3", None), ("n3", restart), ("n2", fall_silent)):
+            async with Venue(node=nodes[node_id]) as door:
+                client = await log_on(door, more="|8013=Y", sender=f"a{leader.state.index}")
+                await check(client, [BUY.format("a")], "35=A", "150=0")
+                leader._exchange_reports()
+                (order,) = leader.state.exchange.orders()
+                (end or client.writer.close)()
+                await asyncio.sleep(0.01)
+                assert leader.state.exchange.orders() == []
+            client = await log_on(venue, 4, sender=order.account)
+            await expect(client, "35=A")
+            await expect(client, "150=4|58=disconnected")
+
+
+async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late():
+    async with Venue(make_config(max_outstanding_per_connection=3)) as venue:
+        node, client = venue.node, await venue.log_on(target="RAFTBOOK")
+        node.busy_answers = 3
+        await check(client, [BUY.format(name) for name in "ab"], "11=a|150=0", "11=b|150=0")
+        node.stall()
+        taken = node.taken
+        for name in "cdefg":
+            client.send(BUY.format(name))
+        await asyncio.sleep(0.5)
+        assert node.taken == taken + 3
+        node.resume()
+        await check(client, [], *(f"11={name}|150=0" for name in "cdefg"))
+        node.entry_takes_ns = 6 * 10**9
+        await check(client, [BUY.format("h")], "150=8|103=8")
+
+
+async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_is_smaller():
+    async with Venue(make_config(intake_max_items=4)) as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        requests = [*(BUY.format(name) for name in "abcdefg"), "35=q|11=q|530=7", BUY.format("h")]
+        new = [f"11={name}|150=0" for name in "abcdefg"]
+        await check(client, requests, *new, *["150=4"] * 7, "35=r|533=7", "11=h|150=0")
+
+
+async def test_a_large_mass_cancel_is_sliced_and_counts_all_orders():
+    async with Venue() as venue:
+        terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
+        venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
+        client, taken = await venue.log_on(target="RAFTBOOK"), venue.node.taken
+        await check(client, ["35=q|11=q|530=7", BUY.format("a")], "35=r|533=260", "150=0")
+        assert venue.node.taken > taken + 10
+        assert len(venue.node.state.exchange.orders()) == 1
+
+
+async def test_a_report_that_is_no_longer_kept_is_never_skipped():
+    async with Venue() as venue:
+        venue.shrink(1)
+        client = await log_on(venue)
+        await check(client, [BUY.format("a").replace("38=5", "38=500")], "35=A", "150=0")
+        sell(venue, 12)
+        await check(client, [], *["150=F"] * 12)
+        sell(venue, 1)
+        _, logout = await client.ask("35=2|7=1|16=0")
+        sell(venue, 115)
+        logon, second = await (await log_on(venue, client.number)).ask()
+        assert (logon[:4], "no longer kept" in logout, second) == ("35=A", True, logout)
+        await check(await log_on(venue), ["35=AF|584=m|585=7"], "35=A", "150=I|11=a|14=128")
+
+
+async def test_a_sweep_and_a_block_are_reported_whole_among_idle_sessions():
+    async with Venue() as venue:
+        venue.shrink(2)  # An equal share is 10 reports.
+        for number in range(18):
+            await expect(await log_on(venue, sender=f"idle{number}"), "35=A")
+        client, copy = await venue.log_on(target="RAFTBOOK"), await venue.log_on(target="RAFTBOOK-DC")
+        await check(client, [BUY.format(number) for number in range(60)], *["150=0"] * 60)
+        venue.order(Side.SELL, 100, 5 * 30)
+        venue.node.execute(SetAccountStatus("alice", AccountStatus.BLOCKED))
+        ends = [*(f"150=F|11={number}" for number in range(30)), *(f"150=4|11={number}" for number in range(30, 60))]
+        await check(client, [], *ends)
+        await check(copy, [], *["150=0"] * 60, *ends)
+
+
+@pytest.mark.parametrize("message", [BUY, "35=0|43=Y|58={}"], ids=("orders", "rejects"))
+async def test_a_client_that_does_not_read_is_not_read_and_others_go_on(message):
+    async with Venue() as venue:
+        venue.shrink(4)
+        client = await venue.log_on(target="RAFTBOOK")
+        (connection,) = venue.server.server_state.connections
+        connection.pause_writing()
+        for number in range(50):
+            client.send(message.format(number))
+        await check(await venue.log_on("bob", target="RAFTBOOK"), [BUY.format("b")], "150=0")
+        assert venue.node.state.exchange.sessions.get(1).outbox.count == 4
+        connection.resume_writing()
+        await check(client, [], *["150=0" if message is BUY else "35=3"] * 50)
+
+
+async def test_a_request_that_is_sent_again_is_not_executed_again():
+    async with Venue() as venue:
+        client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
+        await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
+        terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
+        venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
+        again = [cancel_all + "|97=Y", cancel_all, "35=q|11=a|530=7", BUY.format("q"), BUY.format("a") + "|97=Y"]
+        await check(client, again, *["35=r|531=0"] * 3, "150=8|103=6", "150=I|39=4")
+        assert len(venue.node.state.exchange.orders()) == 260
+
+
+async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
+    async with Venue() as venue:
+        client = await log_on(venue)
+        await check(client, [BUY.format("a")], "35=A", "150=0")
+        venue.node.execute(SetStatus("ACME", TradingStatus.CLOSED))
+        requests = [BUY.format("b"), PAIR, "35=G|11=c|41=a|38=7", "35=F|11=d|41=a", "35=q|11=q|530=1|55=ACME"]
+        refusals = ["150=8", "35=N|431=7", "35=9", "35=9", "35=r|531=0"]
+        await check(client, [*requests, BUY.format("e") + "|1=bob"], *refusals, "150=8|103=15")
+        await check(client, ["35=D"] * READ_A_POLL, *["35=3"] * READ_A_POLL)
+        venue.node.execute(SetStatus("ACME", TradingStatus.TRADING))
+        client = await log_on(venue, client.number + 1)
+        await expect(client, "35=A")
+        resent = [request.replace("|", "|97=Y|", 1) for request in (*requests, BUY.format("e"), BUY.format("f"))]
+        await check(client, resent, *refusals, "150=8|103=6", "150=0|11=f")
+        await check(client, [BUY.format("e"), resent[-2]], "150=0", "150=I")
+
+
+async def test_a_connection_leaves_no_cycle():
+    gc.disable()
+    try:
+        async with Venue() as venue:
+            book = "35=V|262=a|263=1|264=0|267=1|269=0|146=1|55=ACME"
+            for target in ("RAFTBOOK", "RAFTBOOK-DC", "RAFTBOOK-MD"):
+                client = await venue.log_on(target=target)
+                await client.ask(BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=AF|584=m|585=7", "35=D", book)
+                (connection,) = map(weakref.ref, venue.server.server_state.connections)
+                client.writer.close()
+                await asyncio.sleep(1)
+                assert connection() is None, target
+    finally:
+        gc.enable()
+
+
+async def test_logons_that_the_cluster_cannot_take():
+    async with Venue(node=MemoryNode(is_upgraded=False)) as venue:
+        assert "raftbook cluster upgrade" in await (await log_on(venue)).next()
+    async with Venue() as venue:
+        for number in range(MOST_SESSIONS_OF_ACCOUNT):
+            await expect(await log_on(venue, sender=f"alice@{number}"), "35=A")
+        assert "an account 20" in await (await log_on(venue)).next()
+        await check(await log_on(venue, sender="alice@3"), ["35=5"], "35=A", "35=5")
+        await check(await log_on(venue), [BUY.format("a")], "35=A", "150=0")
+
+
+async def test_the_reject_for_a_wrong_clock_follows_earlier_answers_and_is_resent():
+    async with Venue() as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        client.send(BUY.format("a"))
+        client.writer.write(wire(f"{BUY.format('b')}|{client.names}|34=4|52={stamp(time.time() - 600)}"))
+        await expect(client, "150=0|11=a", "35=3|45=4|373=10", "35=5")
+        client = await log_on(venue, 5)
+        await check(client, ["35=2|7=4|16=4"], "35=A", "35=3|45=4|373=10|43=Y")

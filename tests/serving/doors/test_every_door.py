@@ -1,0 +1,222 @@
+"""The rules of the desk hold at every door. A new door adds its class to traders.py, and its feed to FEEDS."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+from contextlib import asynccontextmanager
+
+import pytest
+
+from raftbook.formats.json import command_from_json, dumps
+from raftbook.serving.desk.mass_cancels import AT_ONCE
+from raftbook.vocabulary.commands import RevokeKey
+from tests.binance.ws_client import WsClient
+from tests.serving.doors.traders import (
+    ACCEPTED,
+    DOORS,
+    NOT_ALLOWED,
+    NOT_TAKEN,
+    ORDER,
+    REFUSED,
+    TOO_OFTEN,
+    UNKNOWN,
+    V1_DOORS,
+)
+from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.money import MONEY
+from tests.support.sample_orders import bracket
+from tests.support.server import free_listener, serve, with_binance
+from tests.support.stream_client import open_deaf_stream, open_stream
+
+
+def command(**fields):
+    return command_from_json(dumps(fields))
+
+
+async def node_with(config, *commands):
+    service = MemoryNode(config)
+    for one in (*(command(**fields) for fields in MONEY), *commands):
+        await service.submit([one], wait_s=1)
+    return service
+
+
+async def buy_behind_the_doors(service, numbers) -> None:
+    await service.submit([command(op="new", **ORDER, client_order_id=f"a{number}") for number in numbers], wait_s=1)
+
+
+def orders_of(service) -> int:
+    return len(service.state.exchange.orders("alice"))
+
+
+# --- Orders -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture(params=DOORS, ids=lambda door: door.__name__)
+def enter(request):
+    """Opens a node that requires keys, and a connection to it at one of its doors."""
+
+    @asynccontextmanager
+    async def enter(key=ALICE, wait_s=30.0, **limits):
+        service = await node_with(config_with_keys(**limits), *KEYS)
+        async with serve(with_binance(service)) as url, request.param.open(url, service, key, wait_s) as door:
+            yield service, door
+
+    return enter
+
+
+async def test_an_order_is_entered_once_and_a_refusal_is_told(enter):
+    async with enter() as (service, door):
+        assert (await door.buy(), orders_of(service)) == (ACCEPTED, 1)
+        await service.submit([command(op="set_account_status", account="alice", status="blocked")], wait_s=1)
+        assert (await door.buy(), orders_of(service)) == (REFUSED, 0)
+
+
+async def test_a_revoked_key_enters_nothing(enter):
+    async with enter() as (service, door):
+        await service.submit([RevokeKey(ALICE.key_id)], wait_s=1)
+        assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
+
+
+async def test_a_key_that_is_revoked_while_its_order_waits_for_the_node_enters_nothing(enter):
+    async with enter() as (service, door):
+        service.joined.clear()
+        buying = asyncio.create_task(door.buy())
+        while not service.is_awaited:  # noqa: ASYNC110 (no event tells it)
+            await asyncio.sleep(0.001)
+        await service.submit([RevokeKey(ALICE.key_id)], wait_s=1)
+        service.joined.set()
+        assert (await buying, orders_of(service)) == (NOT_ALLOWED, 0)
+
+
+async def test_an_order_that_waits_for_the_node_is_entered_when_it_has_joined(enter):
+    async with enter() as (service, door):
+        service.joined.clear()
+        buying = asyncio.create_task(door.buy())
+        await until(lambda: service.is_awaited)
+        service.joined.set()
+        assert (await buying, orders_of(service)) == (ACCEPTED, 1)
+
+
+async def test_a_key_that_may_only_read_enters_nothing(enter):
+    async with enter(ALICES_READER) as (service, door):
+        assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
+
+
+@pytest.mark.parametrize("state", ["draining", "is_behind"])
+async def test_a_node_that_leaves_or_is_behind_takes_nothing(enter, state):
+    async with enter() as (service, door):
+        setattr(service, state, True)
+        assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
+
+
+async def test_a_full_intake_takes_nothing_and_the_next_order_may_fit(enter):
+    async with enter() as (service, door):
+        service.busy_answers = 1
+        assert [await door.buy(), await door.buy(), orders_of(service)] == [TOO_OFTEN, ACCEPTED, 1]
+
+
+async def test_a_key_that_asks_too_often_enters_nothing(enter):
+    async with enter(key_requests_per_s=3) as (service, door):
+        outcomes = [await door.buy() for _ in range(4)]
+        assert outcomes == [ACCEPTED] * 3 + [TOO_OFTEN]
+        assert orders_of(service) == 3
+
+
+async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_may_still_be_executed(enter):
+    async with enter(wait_s=0.01) as (service, door):
+        service.stall()
+        assert (await door.buy(), orders_of(service)) == (UNKNOWN, 0)
+        service.resume()
+        assert orders_of(service) == 1
+
+
+async def test_a_large_mass_cancel_takes_several_entries_and_its_answer_has_every_order(enter):
+    async with enter() as (service, door):
+        await buy_behind_the_doors(service, range(AT_ONCE + 10))
+        index = service.state.index
+        assert (await door.cancel_all(), orders_of(service)) == (AT_ONCE + 10, 0)
+        assert service.state.index > index + 1
+
+
+# --- Lists ------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
+async def test_a_list_keeps_to_roles_accounts_and_rates_and_shows_no_names_of_others(kind):
+    pair = [
+        {"side": "sell", "quantity": "5", "price": "100"},
+        {"side": "sell", "quantity": "5", "order_type": "stop", "stop_price": "90"},
+    ]
+    bobs = command(op="new_list", **bracket("secret", list_type="oco", symbol="SPOT", account="bob", orders=pair))
+    service = await node_with(config_with_keys(key_requests_per_s=10), *KEYS, bobs)
+    alices = bracket(symbol="SPOT")
+    async with serve(with_binance(service)) as url:
+        async with kind.open(url, service, ALICES_READER, 30) as door:
+            assert (await door.link(alices))["code"] == "forbidden"
+        async with kind.open(url, service, ALICE, 30) as door:
+            assert (await door.link({**alices, "account": "bob"}))["code"] == "forbidden"
+            first, copy = await door.link(alices), await door.link(alices)
+            refused = await door.link({**alices, "client_list_id": "l2", "symbol": "NONE"})
+            assert await door.buy() == TOO_OFTEN  # Four requests, which count for ten.
+
+    assert [order["status"] for order in first["orders"]] == ["filled", "open", "untriggered"]
+    kinds = [event["event"] for event in first["events"]]
+    assert kinds == [*["order_accepted"] * 3, "trade", *["order_activated"] * 2]
+    assert (copy["duplicate"], copy["orders"]) == (True, first["orders"])
+    assert (refused["reason"], refused["orders"]) == ("unknown_symbol", [])
+    assert not any("order" in report for report in (first, copy, refused))
+    assert not any(name in json.dumps([first, copy]) for name in ("bob", "secret"))
+    assert (orders_of(service), service.state.exchange.orders("bob")) == (2, [])
+
+
+# --- Feeds ------------------------------------------------------------------------------------------------------------
+
+FEEDS = {
+    "/v1/stream": lambda _: {"op": "subscribe", "channel": "orders", "account": "alice"},
+    "/ws": lambda _: {"method": "SUBSCRIBE", "params": ["spot@bookTicker"]},
+    "/ws-api/v3": lambda service: {
+        "method": "userDataStream.subscribe.signature",
+        "params": WsClient(None, service, "alice").signed(),
+    },
+}
+"""By path: the message that subscribes to something that each order of alice changes."""
+
+
+async def until(condition) -> None:
+    while not condition():  # noqa: ASYNC110 (no event tells it)
+        await asyncio.sleep(0.001)
+
+
+@pytest.mark.parametrize("path", FEEDS)
+async def test_a_subscriber_that_reads_too_slowly_is_closed_and_forgotten(path):
+    rich = command(op="deposit", account="alice", asset="USD", amount="1000000", reference="w2")
+    service = await node_with(make_config(subscriber_backlog_bytes=4096), rich)
+    app, listener = with_binance(service), free_listener()
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+    figures = app.desk.delivery.figures
+    async with serve(app, listener) as url, open_deaf_stream(url, path) as deaf:
+        await deaf.connection.send(json.dumps(FEEDS[path](service)))
+        await until(lambda: figures.subscriptions)
+        while not figures.dropped:
+            await buy_behind_the_doors(service, [orders_of(service)])
+            await asyncio.sleep(0)
+        deaf.connection.transport.resume_reading()
+        _, code, reason = await deaf.closing()
+    assert (code, figures.dropped, figures.subscriptions) == (4008, 1, 0)
+    assert "reading too slowly" in reason
+
+
+@pytest.mark.parametrize("path", FEEDS)
+async def test_a_subscriber_of_a_node_that_is_cut_off_is_sent_away(path, monkeypatch):
+    for name in ("REVIEW_S", "SPREAD_S"):
+        monkeypatch.setattr(f"raftbook.serving.desk.feeds.staleness.{name}", 0.001)
+    service = await node_with(make_config())
+    app = with_binance(service)
+    async with serve(app) as url, open_stream(url, path) as client:
+        await client.connection.send(json.dumps(FEEDS[path](service)))
+        await until(lambda: app.desk.delivery.figures.subscriptions)
+        service.stale_since = 1
+        assert (await client.closing())[1] == 4009

@@ -1,0 +1,184 @@
+"""The same few actions at each door. An outcome has raftbook's own words, whatever the door calls it."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import cbor2
+import httpx
+from websockets.exceptions import ConnectionClosed
+
+from raftbook.client.transport.binary import AnswerReader
+from raftbook.formats.binary import SUBPROTOCOL
+from raftbook.formats.json import command_from_fields
+from raftbook.security.signing import STREAM_TARGET
+from raftbook.serving.desk.request import random_client_order_id
+from raftbook.vocabulary import encode_command
+from tests.binance.signing import Trader
+from tests.binance.ws_client import WsClient
+from tests.support.api_keys import KeyAuth, headers_for
+from tests.support.stream_client import open_stream
+
+if TYPE_CHECKING:
+    from raftbook.security.signing import ApiKey
+
+ORDER = {"symbol": "SPOT", "account": "alice", "side": "buy", "quantity": "1", "price": "1.00"}
+BINANCE_ORDER = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": "1", "price": "1"}
+
+NOT_ALLOWED = "not allowed"
+TOO_OFTEN = "too often"
+NOT_TAKEN = "not taken"
+UNKNOWN = "unknown"
+REFUSED = "refused"
+ACCEPTED = "accepted"
+
+_OF_V1 = {
+    **dict.fromkeys(("key_revoked", "forbidden"), NOT_ALLOWED),
+    **dict.fromkeys(("rate_limited", "busy"), TOO_OFTEN),
+    **dict.fromkeys(("draining", "not_caught_up"), NOT_TAKEN),
+    **dict.fromkeys(("outcome_unknown", "pending"), UNKNOWN),
+    **dict.fromkeys(("rejected", "account_blocked"), REFUSED),
+    "accepted": ACCEPTED,
+}
+_OF_BINANCE = {-2015: NOT_ALLOWED, -1003: TOO_OFTEN, -1001: NOT_TAKEN, -1007: UNKNOWN, -2010: REFUSED, None: ACCEPTED}
+
+
+def _outcome(answer: dict) -> str:
+    """Of a report, or of a problem."""
+    return _OF_V1[answer.get("code") or answer["status"]]
+
+
+def _canceled(report: dict) -> int:
+    return sum(event["event"] == "order_canceled" for event in report["events"])
+
+
+class Http:
+    """Each door has these methods. `wait_s` is how long a command waits for its report."""
+
+    def __init__(self, client: httpx.AsyncClient, wait_s: float) -> None:
+        self._client, self._wait = client, {"wait_s": wait_s}
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, url: str, service, key: ApiKey, wait_s: float):
+        async with httpx.AsyncClient(base_url=url, auth=KeyAuth(key, service.origin), verify=False) as client:
+            yield cls(client, wait_s)
+
+    async def buy(self) -> str:
+        """Enters an order of alice. Returns its outcome."""
+        return _outcome((await self._client.post("/v1/orders", json=ORDER, params=self._wait)).json())
+
+    async def link(self, fields: dict) -> dict:
+        """Enters a list. Returns its report, or a problem. Only the doors of /v1 have this."""
+        answer = (await self._client.post("/v1/order-lists", json=fields, params=self._wait)).json()
+        return answer.get("report", answer)
+
+    async def cancel_all(self) -> int:
+        """Returns how many canceled orders the answer has."""
+        return _canceled((await self._client.delete("/v1/orders", params={"account": "alice"})).json())
+
+
+class HttpBatch(Http):
+    async def _submit(self, command: dict, **parameters) -> dict:
+        answer = (await self._client.post("/v1/commands", json=[command], params=parameters)).json()
+        if isinstance(answer, list) and answer[0]["origin"] is None:
+            return {"code": answer[0]["reason"]}  # It never entered the log.
+        return answer[0] if isinstance(answer, list) else answer
+
+    async def buy(self) -> str:
+        return _outcome(await self._submit({"op": "new", **ORDER}, **self._wait))
+
+    async def link(self, fields: dict) -> dict:
+        return await self._submit({"op": "new_list", **fields}, **self._wait)
+
+    async def cancel_all(self) -> int:
+        return _canceled(await self._submit({"op": "cancel_all", "account": "alice"}))
+
+
+class Stream:
+    ENCODING = "json"
+    SUBPROTOCOLS = None
+
+    def __init__(self, client, wait_s: float) -> None:
+        self._client, self._wait_s = client, wait_s
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, url: str, service, key: ApiKey, wait_s: float):
+        headers = headers_for(key, service.origin, httpx.Request("GET", f"{url}{STREAM_TARGET}"))
+        async with open_stream(url, additional_headers=headers, subprotocols=cls.SUBPROTOCOLS) as client:
+            yield cls(client, wait_s)
+
+    async def buy(self) -> str:
+        try:
+            answer = await self._ask("new", ORDER, self._wait_s)
+        except ConnectionClosed as closed:
+            return {4001: NOT_ALLOWED}[closed.rcvd.code]
+        return _outcome(answer.get("error") or answer["report"])
+
+    async def link(self, fields: dict) -> dict:
+        answer = await self._ask("new_list", fields, self._wait_s)
+        return answer.get("error") or answer["report"]
+
+    async def cancel_all(self) -> int:
+        return _canceled((await self._ask("cancel_all", {"account": "alice"}, 6))["report"])
+
+    async def _ask(self, op: str, fields: dict, wait_s: float) -> dict:
+        return await self._client.ask(op, encoding=self.ENCODING, **fields, wait_s=wait_s)
+
+
+class CborStream(Stream):
+    ENCODING = "cbor"
+
+
+class BinaryStream(Stream):
+    SUBPROTOCOLS = (SUBPROTOCOL,)
+
+    def __init__(self, client, wait_s: float) -> None:
+        super().__init__(client, wait_s)
+        self._reader = AnswerReader()
+
+    async def _ask(self, op: str, fields: dict, wait_s: float) -> dict:
+        command = command_from_fields(op, fields, generate_client_order_id=random_client_order_id)
+        await self._client.connection.send(cbor2.dumps([[1, round(1000 * wait_s), encode_command(command)]]))
+        (answer,) = self._reader.read(await self._client.connection.recv())
+        return answer
+
+
+class BinanceHttp:
+    """Its wait is fixed: TIMEOUT_S of its orders."""
+
+    def __init__(self, client) -> None:
+        self._client = client
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, url: str, service, key: ApiKey, wait_s: float):
+        async with httpx.AsyncClient(base_url=url, verify=False, timeout=60) as client:
+            yield cls(Trader(client, service, key))
+
+    async def buy(self) -> str:
+        return _OF_BINANCE[(await self._client.ask("POST", "order", **BINANCE_ORDER)).json().get("code")]
+
+    async def cancel_all(self) -> int:
+        return len((await self._client.ask("DELETE", "openOrders", symbol="SPOT")).json())
+
+
+class BinanceWebSocket(BinanceHttp):
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, url: str, service, key: ApiKey, wait_s: float):
+        async with open_stream(url, "/ws-api/v3") as client:
+            yield cls(WsClient(client.connection, service, key))
+
+    async def buy(self) -> str:
+        answer = await self._client.ask("order.place", **self._client.signed(**BINANCE_ORDER))
+        return _OF_BINANCE[answer.get("error", {}).get("code")]
+
+    async def cancel_all(self) -> int:
+        return len(await self._client.done("openOrders.cancelAll", **self._client.signed(symbol="SPOT")))
+
+
+V1_DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream)
+DOORS = (*V1_DOORS, BinanceHttp, BinanceWebSocket)

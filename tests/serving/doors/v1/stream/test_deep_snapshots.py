@@ -1,0 +1,68 @@
+"""Snapshots that take long to write: others have their turn meanwhile, and nothing that happens then is missing."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.serving.desk.feeds import delivery as stream_delivery
+from raftbook.serving.server.formats import slices
+from tests.support.feed_followers import Level3Follower
+from tests.support.large_reads import read_by_children
+from tests.support.sample_orders import order
+from tests.support.stream_client import open_stream
+
+DEEP_BOOK = {"channel": "l3", "symbol": "ACME"}
+ORDER_COUNT = 1_757
+"""Their snapshot has more than 64 KiB, so its frame is sent in pieces."""
+
+
+@pytest.fixture(params=["by the loop", "by a child"])
+async def deep_market(market, monkeypatch, request):
+    """A few orders of a snapshot take a whole slice."""
+    monkeypatch.setattr(slices, "SLICE_BYTES", 200)
+    if request.param == "by a child":
+        read_by_children(monkeypatch, slices.SMALL_READING)
+    for first in range(0, ORDER_COUNT, 500):
+        numbers = range(first, min(first + 500, ORDER_COUNT))
+        await market.enter(*(order(f"d{number}", price=f"{50 + number % 40}.00") for number in numbers))
+    return market
+
+
+@pytest.mark.parametrize("encoding", ["json", "cbor"])
+async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_whole(deep_market, client, encoding):
+    await client.say("subscribe", **DEEP_BOOK, encoding=encoding)
+    for number in range(3):
+        await client.say("new", **order(f"n{number}", price="95.00"), request_id=number)
+    follower, answered_before = Level3Follower(), 0
+    while follower.sequence is None or follower.sequence < deep_market.service.feed.sequence("ACME"):
+        message = await client.hear()
+        if "channel" in message:
+            follower.take(message)
+        else:
+            answered_before += follower.sequence is None
+    assert answered_before > 0
+    book = (await deep_market.http.get("/v1/book/ACME?level=3")).json()
+    assert follower.sides == (book["bids"], book["asks"])
+    assert len(book["bids"]) == ORDER_COUNT + 3
+
+
+async def test_one_snapshot_is_written_for_all_who_wait_for_it(deep_market, client, monkeypatch):
+    taken = []
+    snapshot = stream_delivery.Group.snapshot
+    monkeypatch.setattr(stream_delivery.Group, "snapshot", lambda *of: taken.append(of) or snapshot(*of))
+    async with open_stream(deep_market.url) as other, open_stream(deep_market.url) as leaving:
+        for each in (client, leaving, other):
+            await each.say("subscribe", **DEEP_BOOK)
+        assert (await leaving.ask("unsubscribe", **DEEP_BOOK))["type"] == "unsubscribed"
+        snapshots = [await each.hear() for each in (client, other)]
+        assert snapshots[0] == snapshots[1]
+        assert len(snapshots[0]["bids"]) == ORDER_COUNT
+        assert len(taken) == 1
+        assert (await leaving.ask("ping")) == {"type": "pong"}
+
+
+async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market, client):
+    await client.say("subscribe", **DEEP_BOOK)
+    assert (await client.ask("unsubscribe", **DEEP_BOOK))["sequence"] == 0, "nothing was told"
+    assert (await client.ask("subscribe", channel="book", symbol="ACME"))["channel"] == "book"
+    assert (await client.ask("subscribe", **DEEP_BOOK))["type"] == "snapshot"

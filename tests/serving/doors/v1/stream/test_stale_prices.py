@@ -1,0 +1,90 @@
+"""A node that is cut off from the majority: what its answers and its subscribers say of it."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.serving.desk.feeds import staleness
+from tests.support.sample_orders import order
+from tests.support.stream_client import open_stream
+
+SINCE = 1_800_000_000_000_000_000
+STALE = {"type": "stale", "since": SINCE}
+BOOK = {"channel": "book", "symbol": "ACME"}
+
+
+@pytest.mark.parametrize(
+    ("path", "is_marked"),
+    [
+        ("/v1/book/ACME", True),
+        ("/v1/trades/ACME", True),
+        ("/v1/candles/ACME", True),
+        ("/v1/tickers", True),
+        ("/v1/orders?account=alice", True),
+        ("/v1/instruments", True),
+        ("/v1/balances", True),
+        ("/v1/cluster", False),
+        ("/v1/node", False),
+        ("/healthz", False),
+    ],
+)
+async def test_reads_of_the_market_say_since_when_they_may_be_out_of_date(market, path, is_marked):
+    assert "Raftbook-Stale-Since" not in (await market.http.get(path)).headers
+    market.service.stale_since = SINCE
+    answer = await market.http.get(path)
+    assert answer.headers.get("Raftbook-Stale-Since") == (str(SINCE) if is_marked else None)
+
+
+async def test_subscribers_are_told_and_then_sent_to_another_node(market, client):
+    await client.ask("subscribe", **BOOK)
+    await client.ask("subscribe", channel="orders", account="alice")
+    market.service.stale_since = SINCE
+    messages, code, reason = await client.closing()
+    assert (messages, code) == ([STALE], 4009)
+    assert "resume at another node" in reason
+
+
+async def test_who_enters_orders_alone_stays(market, client):
+    async with open_stream(market.url) as subscriber:
+        await subscriber.ask("subscribe", **BOOK)
+        market.service.stale_since = SINCE
+        await subscriber.closing()
+    answer = await client.ask("new", **order("a1"), request_id=1)
+    assert answer["report"]["status"] == "accepted"
+
+
+async def test_answers_that_are_due_come_before_the_end(market, client):
+    await client.ask("subscribe", **BOOK)
+    market.service.stall()
+    await client.say("new", **order("a1"), request_id=1)
+    await market.service.has_taken(2)
+    market.service.stale_since = SINCE
+    assert await client.hear() == STALE
+    await asyncio.sleep(2 * staleness.SPREAD_S)
+    market.service.resume()
+    messages, code, _ = await client.closing()
+    assert [message["request_id"] for message in messages if "request_id" in message] == [1]
+    assert code == 4009
+
+
+async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is_sent_on_later(market):
+    market.service.stale_since = SINCE
+    async with open_stream(market.url) as client:
+        assert await client.ask("subscribe", **BOOK) == STALE
+        assert (await client.hear())["type"] == "snapshot"
+        assert (await client.ask("subscribe", channel="trades", symbol="ACME"))["type"] == "snapshot", "told once"
+        assert await client.ask("ping") == {"type": "pong"}
+        assert (await client.closing())[1] == 4009
+
+
+async def test_who_stayed_is_told_when_the_node_is_back(market):
+    market.service.stale_since = SINCE
+    async with open_stream(market.url) as client:
+        await client.ask("subscribe", **BOOK)
+        await client.hear()
+        market.service.stale_since = None
+        assert await client.hear() == {"type": "fresh"}
+        await market.enter(order("a1"))
+        assert (await client.hear())["sequence"] == 2

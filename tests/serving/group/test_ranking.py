@@ -1,0 +1,117 @@
+"""`GET /v1/ranking`."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from raftbook.cluster.config.cluster import RankingConfig
+from raftbook.formats.json import command_from_fields
+from raftbook.serving.group.ranking import Held, Valuation, median_price
+from tests.engine.scripting import Session
+from tests.support.keyed_venue import ADMIN, READER, assert_refused, config_with_keys, venue_of
+from tests.support.memory_node import make_config
+
+MARKET = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
+
+
+def money(op, account, amount, asset, **more):
+    return {"op": op, "account": account, "asset": asset, "amount": amount, "reference": op + asset, **more}
+
+
+def trade(symbol, buyer, seller, quantity, price):
+    order = {"op": "new", "symbol": symbol, "quantity": quantity, "price": price, "client_order_id": symbol + price}
+    return {**order, "account": seller, "side": "sell"}, {**order, "account": buyer, "side": "buy"}
+
+
+async def test_value_and_profit_are_known_or_said_to_be_unknown(monkeypatch):
+    venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
+
+    async def after(*commands):
+        await venue.submit(*(command_from_fields(one["op"], one) for one in commands))
+        async with venue.unchecked_client(READER) as client:
+            found = (await client.get("/v1/ranking")).json()
+        return [tuple(one.values()) for one in found["accounts"]], " ".join(found["warnings"])
+
+    rows, warnings = await after(
+        {"op": "add_asset", "asset": "USD", "decimals": 2},
+        {"op": "add_asset", "asset": "COIN", "decimals": 0},
+        {**MARKET, "symbol": "COIN", "base_asset": "COIN"},
+        {**MARKET, "symbol": "RAIN", "floor_price": "-1", "cap_price": "1"},
+        money("deposit", "ann", "1000", "USD"),
+        money("deposit", "ben", "10", "COIN"),
+        money("transfer", "ann", "300", "USD", to_account="cy"),
+        money("withdraw", "cy", "100", "USD"),
+    )
+    assert rows == [
+        (1, "ann", "700.00", "0.00", []),
+        (1, "ben", "0.00", "0.00", ["COIN"]),
+        (1, "cy", "200.00", "0.00", []),
+    ]
+    assert "COIN has not traded against USD" in warnings
+
+    assert await after(
+        *trade("COIN", "ann", "ben", "4", "10"),
+        *trade("COIN", "cy", "ben", "1", "15"),
+        *trade("RAIN", "cy", "ann", "10", "0.1"),
+        *trade("RAIN", "ben", "ann", "1", "0.5"),
+    ) == ([(1, "ben", "104.60", "4.60", []), (2, "ann", "700.40", "0.40", []), (3, "cy", "195.00", "-5.00", [])], "")
+
+    ask = venue.service.history.ask
+
+    async def with_a_gap(*arguments, **named):
+        return msgspec.structs.replace(await ask(*arguments, **named), complete_from=7)
+
+    monkeypatch.setattr(venue.service.history, "ask", with_a_gap)
+    rows, warnings = await after({"op": "add_asset", "asset": "EUR", "decimals": 2})
+    assert [row[3] for row in rows] == [None] * 3
+    assert "profits are unknown" in warnings
+
+
+@pytest.mark.parametrize(
+    ("trades", "price"),
+    [
+        pytest.param([("ben", 2, 50), ("ben", 1, 900)], 50, id="a small trade between friends"),
+        pytest.param([("ben", 1, 50), ("ben", 1, 900)], 50, id="a tie goes to the earlier price"),
+        pytest.param([("ben", 1, 50), ("ben", 1, 2)], 50, id="also if that is the higher one"),
+        pytest.param([("ben", 1, 50), ("ann", 500, 900)], 50, id="a large trade with oneself"),
+        pytest.param([("ben", 2, 50), ("ben", 2, 60), ("ben", 3, 70)], 60, id="the middle of the quantity"),
+        pytest.param([("ben", 500, 50), *[("ben", 1, 60)] * 100], 60, id="old trades do not count"),
+        pytest.param([("ben", 1, 50), *[("ann", 1, 900)] * 100], 50, id="many trades with oneself"),
+        pytest.param([("ann", 1, 50)], None, id="only a trade with oneself"),
+    ],
+)
+def test_the_price_of_holdings_when_ann_buys(trades, price):
+    session = Session()
+    lines = ["instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"]
+    for count, (seller, quantity, at) in enumerate(trades):
+        lines += [f"{seller} sell {quantity} ACME @ {at} id=s{count}", f"ann buy {quantity} ACME @ {at} id=b{count}"]
+    session.run(lines)
+    assert median_price(session.exchange.books["ACME"]) == price
+
+
+def test_a_position_without_a_price_makes_the_profit_unknown():
+    session = Session()
+    listing = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
+    session.run(["level 5", "asset USD decimals=0", listing])
+    valuation = Valuation(session.exchange, "USD", {"RAIN": None})
+    valuation.add("ann", Held({}, {"RAIN": 3}), {})
+    (ann,) = valuation.ranking().accounts
+    assert (ann.profit, ann.unpriced) == (None, ["contract RAIN"])
+
+
+async def test_without_keys_all_read_the_ranking_as_they_read_all_balances():
+    venue = await venue_of(make_config())
+    await venue.submit(command_from_fields("add_asset", {"asset": "USD", "decimals": 2}))
+    async with venue.unchecked_client(None) as anybody:
+        assert (await anybody.get("/v1/ranking?asset=USD")).json()["accounts"] == []
+
+
+async def test_only_an_admin_reads_a_ranking_that_is_off():
+    venue = await venue_of(config_with_keys())
+    await venue.submit(command_from_fields("add_asset", {"asset": "USD", "decimals": 2}))
+    async with venue.unchecked_client(READER) as reader, venue.unchecked_client(ADMIN) as admin:
+        assert_refused(await reader.get("/v1/ranking?asset=USD"), 409, "ranking_off")
+        assert (await admin.get("/v1/ranking?asset=USD")).json()["accounts"] == []
+        assert_refused(await admin.get("/v1/ranking?asset=EUR"), 404, "unknown_asset")
+        assert_refused(await admin.get("/v1/ranking"), 400, "malformed")

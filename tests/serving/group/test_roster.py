@@ -1,0 +1,246 @@
+"""Rosters as people keep them."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+
+import pytest
+
+from raftbook.errors import InvalidCommandError
+from raftbook.serving.group.owners import KnownKey, Owners
+from raftbook.serving.group.roster import check_owners, mark_done, read_roster
+from raftbook.vocabulary.types import KEY_NAME_PATTERN
+from tests.formats.order_files.made_workbooks import workbook
+from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ
+
+ASSETS = {"USD": 2, "1INCH": 0}
+
+
+def read(text, *for_all, encoding="utf-8"):
+    return read_roster(text.encode(encoding), ASSETS, for_all)
+
+
+def accounts(text):
+    return [person.account for person in read(text).people]
+
+
+def amounts(text, *for_all):
+    return [{one.asset: one.amount for one in person.deposits} for person in read(text, *for_all).people]
+
+
+def test_no_deposit_is_sent_that_an_incomplete_history_may_have_had():
+    mark_done(read("name\nJosé\n"), {}, is_complete=False)
+    with pytest.raises(InvalidCommandError, match="could be paid again"):
+        mark_done(read("name\nJosé\n", "5USD"), {}, is_complete=False)
+
+
+def test_the_names_of_accounts_never_change():
+    assert accounts("name\nJosé García\nJose Garcia\n李\nO'Neil\n") == [
+        "jose-garcia-72db",
+        "jose-garcia-304f",
+        "li-42a1",
+        "oneil-c341",
+    ]
+
+
+def test_every_form_of_a_roster_gives_the_same_person():
+    (expected,) = read("name,email,USD\nJosé Müller,jm@example.edu,1500.5").people
+    for text, encoding in (
+        ('Name,E-Mail,usd\r\nJose\u0301  Müller ,jm@example.edu,"$1,500.50"\r\n,,\r\n', "utf-8-sig"),
+        ("Name;Vorname;E-Mail-Adresse;Deposit (USD)\r\nMüller;José;jm@example.edu;1.500,50\r\n", "cp1252"),
+        ("Last name\tFirst name\tClass\tEmail address\tUSD\nMüller\tJosé\t7b\tjm@example.edu\t1500,5", "utf-16"),
+        ("Full name,First name,email,USD\nJosé Müller,José,jm@example.edu,1500.50\nTotal,,,1500.50", "utf-8"),
+    ):
+        assert read(text, encoding=encoding).people == [expected], text
+    assert read("Class 7b\n\nName\nMüller, Anna\n").people[0].name == "Müller, Anna"
+    assert accounts("name\nAnna\nname\nBen") == accounts("name\nAnna\nBen")
+    assert accounts("email\nada.l@example.edu")[0].startswith("ada-l-")
+
+
+def test_a_new_row_moves_nobody_to_another_account():
+    before = accounts("name,email\nAnna,a@example.edu\nJosé,")
+    assert accounts("name,email\nAnna,b@example.edu\nJose,\nAnna,a@example.edu\nJosé,")[2:] == before
+    assert accounts("id,name\n1,Ben\n2,Cy")[1:] == accounts("id,name\n1,Cy")
+    assert "counts as a row number" in " ".join(read("id,name\n307,Kim Lee").notes)
+    twins = read("name\nAnna\nBen\nAnna")
+    assert len({person.account for person in twins.people}) == 3
+    assert twins.people[0].account == accounts("name\nAnna")[0]
+    assert twins.notes == ["lines 2, 4: 'Anna' is repeated; each row gets an account of its own"]
+
+
+def test_a_cell_takes_the_place_of_the_deposit_for_all():
+    assert amounts('name,USD\nA,"2,000"\nB,\nC,0', "1000USD", "51INCH") == [
+        {"USD": "2000.00", "1INCH": "5"},
+        {"USD": "1000.00", "1INCH": "5"},
+        {"1INCH": "5"},
+    ]
+
+
+def test_what_is_in_doubt_is_refused():
+    for text, for_all, words in (
+        ("Anna\nBen", (), "no row with the column names"),
+        ("name\n", (), "no people"),
+        ("name\nA", ("1000EUR",), "the assets are USD, 1INCH"),
+        ("name\nA", ("1.000USD",), "can mean 1000 or 1"),
+        ("name\nA", ("1USD", "2USD"), "named twice"),
+        ("name;USD\nA;1.000", (), "line 2: '1.000' can mean"),
+        (
+            "name,USD\nA,-5\nB,0.0001\nC,€5",
+            (),
+            "line 2: '-5' is not .*\nline 3: .* 2 decimals\nline 4: .* does not fit",
+        ),
+        ("name,USD\nA,1,000", (), "more cells"),
+        ("name,EUR\nA,5", (), "'EUR' may hold amounts"),
+        ("name,Amount\nA,5", (), "'Amount' may hold amounts"),
+        ("name,USD,Cash USD\nA,5,5", (), "mean the same"),
+        ("name,USD (€)\nA,5", (), "the sign € does not fit USD"),
+        ("name,USD (thousands)\nA,5", (), "the unit thousands does not fit USD"),
+        ("name,Cash (€)\nA,5", (), "may hold amounts"),
+        ('name,USD\nA,"9,500 $"', (), "can mean 9500 or 9.5"),
+        ("name;USD\nA;9,500", (), "can mean 9500 or 9.5"),
+        ("name,USD\n,5", (), "has no name"),
+        ("name\n---", (), "has no name"),
+        ("name\n??", (), "were lost"),
+        ("name\n#N/A", (), "cell A2 holds the error"),
+        ("name,account\nA,*", (), "is not an account"),
+        ("name,account\nA,x\nB,x", (), "line 3: line 2 has the account x too"),
+        ("name,email\nA,a@example.edu\nB,A@example.edu", (), "line 3: line 2 has A@example.edu too"),
+        ("name,USD\nA,1\nA,2", (), "with other amounts"),
+    ):
+        with pytest.raises(InvalidCommandError) as refused:
+            read(text, *for_all)
+        assert re.search(words, str(refused.value)), text
+
+
+def test_a_roster_reads_the_common_cases():
+    def amount(text):
+        (person,) = read_roster(f"name;EUR\nA;{text}".encode(), {"EUR": 3}, ()).people
+        return Decimal(person.deposits[0].amount)
+
+    positive = {text: Decimal(number) for text, number in READ.items() if Decimal(number) > 0}
+    assert {text: amount(text) for text in positive} == positive
+    for text in (*(READ.keys() - positive.keys()), *NO_NUMBERS, *IN_OTHER_UNITS):
+        with pytest.raises(InvalidCommandError, match="does not fit" if text in IN_OTHER_UNITS else "not an amount"):
+            amount(text)
+
+
+def test_a_column_or_an_option_may_name_its_asset_by_a_unit():
+    for name in ("$", "Cash ($)", "USD ($)", "Deposit in USD", "USD (cash)", "starting_balance_usd"):
+        assert amounts(f"name,{name},1INCH (shares)\nA,5,2") == [{"USD": "5.00", "1INCH": "2"}], name
+    for text in ("$1000", "USD 1000", "1,000USD", "1e3 USD"):
+        assert amounts("name\nA", text) == [{"USD": "1000.00"}], text
+
+
+GRADEBOOKS = {
+    "Canvas": (
+        (
+            "Student,ID,SIS User ID,SIS Login ID,Section,Money quiz (81),Current Score\n,,,,,Manual Posting,\n"
+            '    Points Possible,,,,,10.00,(read only)\n"Roe, Ann",4101,9001,ar,B,9,90\n"Sum, Ben",4102,,bs,B,8,80\n'
+            '"Student, Test",4199,,5e1f,B,,'
+        ),
+        ["line 2 skipped: no name", "line 3 skipped: the points", "line 6 skipped: a test student"],
+    ),
+    "Canvas in another language": (
+        "Student,ID,SIS Login ID,Prov (81)\nMöjliga poäng,,,10\nAnn Roe,4101,ar,9\nBen Late,,,",
+        ["line 2 skipped: the points"],
+    ),
+    "Classroom": (
+        (
+            "Last Name,First Name,Email Address,EXAM\nDate,,,4 Sep\nPoints,,,20\nClass average,,,17\n"
+            "Roe,Ann,a@example.edu,18\nPoints,Ben,b@example.edu,16"
+        ),
+        ["lines 2, 3 skipped: the points", "line 4 skipped: a total", "columns with grades skipped: EXAM"],
+    ),
+    "Classroom, with labels as addresses": (
+        "Last Name,First Name,Email Address,Essay\n,,Points,20\nRoe,Ann,a@example.edu,18\nDoe,Ben,,16",
+        ["line 2 skipped: the points"],
+    ),
+    "Blackboard": (
+        "Last Name,First Name,Username,Student ID\nRoe,Ann,ar,9001\nDoe,Ben,bd,9002\nLi_PreviewUser,Cy,cl_previewuser,",
+        ["line 4 skipped: a test student"],
+    ),
+    "Brightspace": (
+        "OrgDefinedId,Last Name,First Name,Email\n#1,Roe,Ann,\n#2,Doe,Ben,\n#3,ZZStudent,ZZDemo,",
+        ["line 4 skipped: a test student"],
+    ),
+    "by hand": ("name,USD\nAnn,5\nBen,5\nTotal (2 students),10\nAverage:,5", ["lines 4, 5 skipped: a total"]),
+}
+
+
+@pytest.mark.parametrize("platform", GRADEBOOKS)
+def test_rows_that_are_not_people_get_nothing_and_are_named(platform):
+    text, notes = GRADEBOOKS[platform]
+    roster = read(text, "5USD")
+    assert [re.search("Ann|Ben|$", person.name)[0] for person in roster.people] == ["Ann", "Ben"]
+    assert [note for note in notes if note not in "\n".join(roster.notes)] == []
+
+
+def test_the_order_of_two_ids_does_not_change_the_account():
+    assert accounts("name,ID,SIS User ID\nA,4101,9001") == accounts("name,SIS User ID,ID\nA,9001,4101")
+    assert accounts("name,ID,SIS User ID\nA,1,9001") == accounts("name,ID\nA,9001")
+
+
+def test_a_row_with_an_account_is_a_person():
+    assert accounts("name,account\nTest Student,trial") == ["trial"]
+
+
+def second_import(first, second, *, is_revoked=False, keys=(), funded=()):
+    """The notes on the rows `second`, after the rows `first` have got their keys."""
+    names = "name,email,id,account\n"
+    people = read(names + first).people if first else []
+    given = [KnownKey("k1", one.key_name, True, [one.account], is_revoked) for one in people]
+    roster = read(names + second)
+    check_owners(roster, Owners(["house", None], [*given, *keys], funded))
+    return "\n".join(roster.notes)
+
+
+ANNA = "Anna Müller,am@example.edu,7001,anna"
+
+
+@pytest.mark.parametrize(
+    "row",
+    [ANNA, "Anna Meier,AM@example.edu,,anna", '"Muller, Anna",,,anna', "Anna Müller,new@example.edu,07001,anna"],
+)
+def test_a_person_keeps_their_account_when_their_row_is_corrected(row):
+    assert second_import(ANNA, row) == ""
+
+
+@pytest.mark.parametrize(
+    "row",
+    ["Anna Roe,,,anna", "Anna Müller,other@example.edu,,anna", "Anna Müller,,7002,anna", "Al,a@example.edu,7001,anna"],
+)
+def test_another_person_gets_an_account_only_after_its_key_is_revoked(row):
+    with pytest.raises(InvalidCommandError, match=r"line 2: an earlier roster gave the account anna .* the key k1"):
+        second_import(ANNA, row)
+    assert "was given to somebody with another name" in second_import(ANNA, row, is_revoked=True)
+
+
+def test_no_roster_gets_an_account_of_the_venue_or_of_another_key():
+    maker = KnownKey("k2", "bot", True, ["maker"], False)
+    for account, words in (("fees", "fees"), ("house", "fees"), ("default", "no account"), ("maker", "key 'bot'")):
+        with pytest.raises(InvalidCommandError, match=f"line 2: the account {account} .*{words}"):
+            second_import("", f"A,,,{account}", keys=[maker])
+    assert second_import(ANNA, ANNA, keys=[maker._replace(accounts=["anna"])]) == "", "she has a second key"
+
+
+def test_an_account_whose_owner_is_in_doubt_gets_a_warning():
+    old_key = KnownKey("k0", "roster:anna", True, ["anna"], False)
+    assert "does not know by whom (anna)" in second_import("", ANNA, keys=[old_key])
+    assert "does not know by whom (anna)" in second_import("", ANNA, funded=["anna"])
+    assert "line 3: warning: an earlier roster has the account too" in second_import("Anna\nBen", "Cy\nAnna")
+    assert second_import("Anna\nBen", "Ben\nAnna") == second_import(ANNA, f"Cy\n{ANNA}") == ""
+
+
+def test_the_name_of_a_key_is_valid_and_does_not_show_the_person():
+    (person,) = read(f"name,email,id,account\nAnna,am@example.edu,7001,{'x' * 36}").people
+    assert KEY_NAME_PATTERN.fullmatch(person.key_name)
+    assert re.fullmatch(r"roster:x+@[0-9a-f.]+", person.key_name)
+
+
+def test_the_sheet_with_people_is_found_in_a_workbook():
+    data = workbook({"Plan": [["week", "topic"]], "7b": [["姓名", "ID", "USD"], ["李明", 1042, 12.5]]})
+    (person,) = read_roster(data, ASSETS, ()).people
+    assert (person.name, person.detail, person.deposits[0].amount) == ("李明", "1042", "12.50")
+    with pytest.raises(InvalidCommandError, match="the sheets 7a, 7b all have people"):
+        read_roster(workbook({"7a": [["name"], ["A"]], "7b": [["name"], ["B"]]}), ASSETS, ())

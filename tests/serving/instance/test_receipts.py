@@ -1,0 +1,165 @@
+"""A majority of the voters signs a fill or a balance, and anybody checks that offline."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.errors import InvalidNoteError, NoQuorumError
+from raftbook.notary.notes import Signer
+from raftbook.notary.receipts import check_receipt
+from raftbook.notary.voters import Voters
+from raftbook.serving.server.formats.slices import SMALL_READING
+from tests.serving.instance.conftest import Venue, refusal
+from tests.support.contracts import CONTRACTS, trade
+from tests.support.keyed_venue import ADMIN
+
+MONEY = (
+    "asset USD decimals=4",
+    "asset COIN decimals=0",
+    "asset IDLE decimals=0",
+    "instrument COINUSD price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 base=COIN quote=USD taker=0.1",
+    "alice deposits 1000 USD ref=a",
+    "bob deposits 10 COIN ref=b",
+)
+TRADE = ("bob sell 5 COINUSD @ 10 id=b1", "alice buy 2 COINUSD @ 10 id=a1")
+
+
+@pytest.fixture
+async def client(venue):
+    venue.enter(*MONEY)
+    return await venue.client(next(iter(venue.nodes)))
+
+
+def body(receipt):
+    return receipt.partition("\n\n")[0].splitlines()[2:]
+
+
+async def test_a_fill_receipt_has_the_fields_of_the_fill(venue, client):
+    venue.enter(*TRADE)
+    receipt, exchange = await client.fill_receipt(1), venue.leader.state.exchange
+    text = (
+        f"raftbook-receipt-v1\ncluster {venue.leader.cluster_id}\ntrade_id 1\nlog_index {exchange.log_index}\n"
+        f"timestamp {exchange.time}\nsymbol COINUSD\naccount alice\norder_id 2\nclient_order_id a1\nside buy\n"
+        "price 10.00\nquantity 2\nliquidity taker\nfee 0.0200\nfee_asset USD\ncloses_order true\n"
+    )
+    assert check_receipt(receipt, await client.voters()) == (text, ("n1", "n2", "n3"))
+    (fill,) = await client.fills(account="alice")
+    assert [line.split()[0] for line in body(receipt)] == list(fill)
+
+
+async def test_a_trade_with_oneself_has_both_fills(venue, client):
+    venue.enter("alice sell 1 ACME @ 10 id=1", "alice buy 1 ACME @ 10 id=2")
+    sides = [line for line in body(await client.fill_receipt(1)) if line.startswith(("side", "liquidity"))]
+    assert sides == ["side sell", "liquidity maker", "side buy", "liquidity taker"]
+
+
+async def test_a_balance_receipt_counts_what_happened_before_its_time(venue, client):
+    venue.enter(*TRADE)
+    traded_at = venue.leader.state.exchange.time
+    assert body(await client.balance_receipt(before=1)) == ["account alice", "before 1"]
+    assert body(await client.balance_receipt(before=traded_at))[2:] == ["balance USD 1000.0000"]
+    await asyncio.sleep(60)
+    instance = await venue.instance()
+    at_instance = (await instance.client.get("/v1/receipts/balance")).document
+    for receipt in (await client.balance_receipt(before=traded_at + 1), await client.balance_receipt(), at_instance):
+        assert body(receipt)[2:] == ["balance COIN 2", "balance USD 979.9800"]
+        assert len(check_receipt(receipt, await client.voters()).signers) >= 2
+
+
+async def test_no_voter_signs_a_balance_across_a_gap_of_its_history(venue, client):
+    before_gap = venue.leader.state.exchange.time + 1
+    first, second, third = venue.nodes.values()
+    with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
+        venue.enter("alice deposits 5 USD ref=missed")
+    venue.enter(*TRADE)
+    assert await refusal(client.balance_receipt(before=before_gap)) == (404, "not_held")
+    assert body(await client.balance_receipt())[2:] == ["balance COIN 2", "balance USD 984.9800"]
+
+
+async def test_no_voter_signs_a_fill_of_a_gap_though_it_has_the_trade(venue, client):
+    first, second, third = venue.nodes.values()
+    with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
+        venue.enter(*TRADE)
+    assert len(await client.fills(account="alice")) == 1
+    assert await refusal(client.fill_receipt(1)) == (404, "not_held")
+
+
+async def test_a_voter_waits_for_a_time_that_is_just_ahead(venue, client):
+    before = venue.leader.log_time_now + 600_000_000
+    asyncio.get_running_loop().call_later(0.1, venue.enter, "alice deposits 5 USD ref=meanwhile")
+    assert body(await client.balance_receipt(before=before))[1:] == [f"before {before}", "balance USD 1005.0000"]
+
+
+async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id_stays_on_its_line(venue, client):
+    name = '"\\+%~'
+    sell, buy = trade("POWER", "-12.50", "1")
+    deposits = [{**one, "reference": "more"} for one in CONTRACTS[3:]]
+    await (await venue.client(client.url, ADMIN)).submit_many(
+        [CONTRACTS[2], *deposits, sell, {**buy, "client_order_id": name}]
+    )
+    assert {"price -12.50", f"client_order_id {name}"} <= {*body(await client.fill_receipt(1))}
+
+
+async def test_what_has_not_happened_or_is_anothers_is_refused(venue, client):
+    venue.enter(*TRADE, "carol sell 1 ACME @ 10 id=1", "bob buy 1 ACME @ 10 id=2")
+    assert await refusal(client.fill_receipt(1, "bob")) == (403, "forbidden")
+    assert await refusal(client.balance_receipt("bob")) == (403, "forbidden")
+    assert await refusal(client.fill_receipt(2)) == await refusal(client.fill_receipt(3)) == (404, "unknown_fill")
+    assert await refusal(client.balance_receipt(before=2**62)) == (400, "malformed")
+
+
+async def test_a_receipt_needs_a_majority(venue, client):
+    venue.enter(*TRADE)
+    _, second, third = venue.listeners.values()
+    third.cut(refuse=True)
+    assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n1", "n2")
+    second.cut(refuse=True)
+    with pytest.raises(NoQuorumError):
+        await client.fill_receipt(1)
+
+
+async def test_a_receipt_that_is_changed_too_long_foreign_or_without_a_majority_is_invalid(venue, client):
+    venue.enter(*TRADE)
+    receipt, voters = await client.fill_receipt(1), await client.voters()
+    text, _, signatures = receipt.partition("\n\n")
+    of_n1 = signatures.splitlines(keepends=True)[0]
+    stranger = Signer("n2", bytes(32)).sign(f"{text}\n").signatures[0].format()
+    foreign = Voters("f" * 32, 1, Voters.parse(voters).verifiers).format()
+    for given, trusted, words in (
+        (receipt.replace("quantity 2", "quantity 3"), voters, "does not fit the text"),
+        (receipt + of_n1 * 1_000, voters, "64 KiB"),
+        (receipt, foreign, "belongs to the cluster"),
+        (f"{text}\n\n{of_n1}{of_n1}{stranger}", voters, "only n1 signed it"),
+        (voters, voters, "not a receipt"),
+    ):
+        with pytest.raises(InvalidNoteError, match=words):
+            check_receipt(given, trusted)
+
+
+async def test_receipts_and_instances_need_feature_level_5(tmp_path, stack):
+    venue = await Venue(tmp_path, stack, is_upgraded=False).open()
+    client = await venue.client(next(iter(venue.nodes)))
+    assert await refusal(client.balance_receipt()) == (409, "feature_not_enabled")
+    assert await refusal(client.get("/v1/checkpoint")) == (409, "feature_not_enabled")
+    assert (await (await venue.instance()).fault()).code == "feature_not_enabled"
+
+
+async def test_a_node_signs_recent_sizes_and_has_their_hashes(venue, client):
+    await venue.trade(3)
+    page = (await client.get("/v1/tape/blocks", {"from": "1"})).document
+    assert (page["first"], len(page["hashes"])) == (1, page["size"] - 1)
+    assert (await client.get("/v1/checkpoint", {"size": "1"})).document.splitlines()[1] == "1"
+    assert await refusal(client.get("/v1/checkpoint", {"size": "99"})) == (503, "not_caught_up")
+
+
+async def test_the_digest_of_large_books_takes_turns_with_other_large_reads(venue, client):
+    venue.enter(*(f"bob sell 1 ACME @ 900 id=s{number}" for number in range(SMALL_READING + 1)))
+    await asyncio.sleep(1)
+    async with venue.apps[client.url].desk.slices.reading("another client", SMALL_READING + 1):
+        large = asyncio.create_task(client.get("/v1/checkpoint", {"books": "true"}))
+        await client.get("/v1/checkpoint")
+        await asyncio.sleep(0.2)
+        assert not large.done()
+    assert "\nbooks " in (await large).document

@@ -1,0 +1,137 @@
+"""An instance serves its owner: local books, and everything else from the venue with the owner's key."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.errors import OutcomeUnknownError, ProblemError
+from raftbook.notary.notes import Note
+from raftbook.vocabulary.commands import RevokeKey
+from tests.serving.instance.conftest import refusal
+from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
+
+
+async def test_two_participants_trade_through_their_instances_and_have_the_books_of_the_venue(venue):
+    venue.enter("carol buy 9 ACME @ 99 display=3 id=before")
+    alice, bob = await venue.instance("alice", ALICE), await venue.instance("bob", BOB)
+    await bob.client.sell("ACME", 5, price="100.25", account="bob")
+    async with alice.client.session() as session:
+        report = await session.submit(
+            {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "quantity": 2, "price": "101"}
+        )
+    assert (report["order"]["status"], "shard" in report, report["origin"][:3]) == ("filled", False, "n1.")
+    at_node = await (await venue.client(alice.source)).book("ACME", level=3)
+    assert [[order["quantity"] for order in at_node[side]] for side in ("bids", "asks")] == [["3"], ["3"]]
+    for instance in (alice, bob):
+        book = await instance.client.book("ACME", level=3, at_least=report["log_index"])
+        assert (book["bids"], book["asks"]) == (at_node["bids"], at_node["asks"])
+    await asyncio.sleep(4)
+    assert (
+        await alice.client.compare_checkpoint((bob.path / "checkpoint").read_text())
+        == venue.leader.state.blocks.tree.size
+    )
+    status = await alice.status()
+    assert (status["status"], status["unchecked"], status["unconfirmed_blocks"]) == ("confirmed", [], 0)
+    assert sorted(path.name for path in alice.path.iterdir()) == ["blocks", "checkpoint", "voters"]
+    assert alice.client.urls == (alice.url,), "its clients do not leave it for a node"
+
+
+@pytest.mark.parametrize("channel", ["book", "l3", "trades", "orders"])
+async def test_the_stream_has_the_messages_of_a_node(venue, channel):
+    instance = await venue.instance()
+    clients = instance.client, await venue.client(instance.source)
+    feeds = [one.own_orders("alice") if channel == "orders" else one.feed(channel, "ACME") for one in clients]
+    for feed in feeds:
+        assert (await anext(feed))["type"] == "snapshot"
+    venue.enter("bob sell 5 ACME @ 100 id=s", "bob cancel nothing", "alice buy 2 ACME @ 100 id=b")
+    for _ in range(3 if channel in ("book", "l3") else 1):
+        assert await anext(feeds[0]) == await anext(feeds[1])
+
+
+async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_has_that_key(venue):
+    instance, reader = await venue.instance(), await venue.instance("reader", ALICES_READER)
+    assert await refusal(instance.client.orders(account="bob")) == (403, "forbidden")
+    assert (await instance.client.sell("ACME", 1, price=1, account="bob"))["reason"] == "forbidden"
+    assert await refusal(reader.client.sell("ACME", 1, price=1, account="alice")) == (403, "forbidden")
+    assert await refusal(instance.client.get("/v1/receipts/fill", {"account": "bob", "trade_id": "1"})) == (
+        403,
+        "forbidden",
+    )
+    for key in (None, BOB):
+        assert await refusal((await venue.client(instance.url, key)).book("ACME")) == (401, "unauthenticated")
+    with pytest.raises(ProblemError, match="takes only the key that it was started with"):
+        await (await venue.client(instance.url, BOB)).book("ACME")
+    assert not venue.leader.state.exchange.orders()
+
+
+async def test_a_receipt_from_an_instance_has_the_signatures_of_a_majority(venue):
+    instance = await venue.instance()
+    await venue.trade(1)
+    answer = await instance.client.get("/v1/receipts/fill", {"account": "alice", "trade_id": "1"})
+    assert len(instance.auditor.voters.check(Note.parse(answer.document))) >= 2
+
+
+async def test_it_goes_on_at_another_node_without_a_gap(venue):
+    instance = await venue.instance()
+    lost = instance.source
+    venue.listeners[lost].cut(refuse=True)
+    await venue.trade(2)
+    status = await instance.status()
+    assert (status["status"], status["unchecked"]) == ("confirmed", [])
+    assert status["node_url"] not in (None, lost)
+    assert status["confirmed"]["size"] == venue.leader.state.blocks.tree.size
+
+
+async def test_without_a_link_the_books_are_stale_and_commands_are_not_taken(venue):
+    instance = await venue.instance()
+    feed = instance.client.feed("book", "ACME")
+    reading = asyncio.create_task(anext(feed))
+    await reading
+    reading = asyncio.create_task(anext(feed))
+    for listener in venue.listeners.values():
+        listener.cut(refuse=True)
+    await asyncio.sleep(2)
+    await instance.client.book("ACME")
+    assert instance.client.stale_since == feed.stale_since == (await instance.status())["stale_since"] is not None
+    assert await refusal(instance.client.buy("ACME", 1, price=1, account="alice")) == (503, "unreachable")
+    assert await refusal(instance.client.get("/readyz")) == (503, "not_caught_up")
+    for listener in venue.listeners.values():
+        listener.heal()
+    await asyncio.sleep(3)
+    assert (feed.stale_since, (await instance.status())["status"]) == (None, "confirmed")
+    reading.cancel()
+
+
+async def test_without_a_majority_the_books_are_stale_after_ten_seconds(venue):
+    instance = await venue.instance()
+    for url, listener in venue.listeners.items():
+        if url != instance.source:
+            listener.cut(refuse=True)
+    await asyncio.sleep(8)
+    assert (await instance.status())["status"] == "confirmed"
+    await asyncio.sleep(3)
+    status = await instance.status()
+    assert (status["status"], "no majority" in status["problem"]) == ("stale", True)
+
+
+async def test_a_command_without_an_answer_has_an_unknown_outcome(venue):
+    instance = await venue.instance()
+    for node in venue.nodes.values():
+        node.stall()
+    order = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "1", "quantity": "1"}
+    sending = asyncio.create_task(instance.client.submit_once([order], wait_s=2))
+    await asyncio.sleep(0.5)
+    for listener in venue.listeners.values():
+        listener.cut(refuse=True)
+    with pytest.raises(OutcomeUnknownError, match="answered outcome_unknown"):
+        await sending
+    for node in venue.nodes.values():
+        node.resume()
+
+
+async def test_it_stops_when_its_key_is_revoked(venue):
+    instance = await venue.instance()
+    venue.leader.execute(RevokeKey(ALICE.key_id))
+    assert (await instance.fault()).code == "key_revoked"

@@ -1,0 +1,28 @@
+"""What a node imports at its start."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+CODE = """
+import gc, sys
+from raftbook.serving.process.imports import quick_imports
+with quick_imports():
+    import raftbook.serving.process.node
+print(*sys.modules)
+assert gc.isenabled()
+import rich.console
+"""
+
+
+def test_a_node_loads_no_client_no_colours_and_no_door_that_is_off():
+    loaded = subprocess.run([sys.executable, "-c", CODE], capture_output=True, text=True, check=True, timeout=60)
+    unwanted = {
+        "httpx",
+        "rich",
+        "raftbook.client",
+        "raftbook.serving.doors.binance.door",
+        "raftbook.serving.doors.fix.door",
+    }
+    assert not unwanted & set(loaded.stdout.split())

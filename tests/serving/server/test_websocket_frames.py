@@ -1,0 +1,16 @@
+"""A frame that is written in place is the one that the library writes."""
+
+from __future__ import annotations
+
+from librt.strings import BytesWriter
+from websockets.frames import Frame, Opcode
+
+from raftbook.serving.server.formats.frames import begin_text_frame, end_text_frame
+
+
+def test_a_text_frame_has_the_shortest_form_of_its_length():
+    out = BytesWriter()
+    for size in (0, 125, 126, 255, 256, 65_535, 65_536, 800):
+        begin_text_frame(out)
+        out.write(b"x" * size)
+        assert end_text_frame(out) == Frame(Opcode.TEXT, b"x" * size).serialize(mask=False)

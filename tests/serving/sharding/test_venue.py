@@ -1,0 +1,34 @@
+"""Schedules and contracts through a gateway."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.client import RaftbookClient, client
+from raftbook.formats.json import command_from_fields
+from tests.support.contracts import CONTRACTS, XETRA, trade
+
+
+@pytest.fixture
+def symbols():
+    return {"north": ("ACME", "AJAX", "RAIN"), "south": ("BETA", "SNOW")}
+
+
+async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypatch):
+    monkeypatch.setattr(client, "HOLDINGS_PER_PAGE", 1)
+    asset, rain, _, *deposits = CONTRACTS
+    for shard, symbol in (("north", "RAIN"), ("south", "SNOW")):
+        for fields in (asset, {**rain, "symbol": symbol}, *deposits):
+            market.services[shard].execute(command_from_fields(str(fields["op"]), fields))
+    async with RaftbookClient("http://localhost", transport=market.gateway) as gateway:
+        await gateway.set_schedule("BETA", **XETRA)
+        assert (await gateway.schedule("BETA"))["steps"][0]["local_time"].endswith("08:50:00+01:00")
+        assert (await gateway.clear_book("ACME"))["status"] == "accepted"
+        await gateway.submit_many([*trade("RAIN", "0.70", "10"), *trade("SNOW", "0.70", "10")])
+
+        positions = [(one["account"], one["symbol"]) for one in await gateway.positions()]
+        assert positions == [(account, symbol) for account in ("alice", "bob") for symbol in ("RAIN", "SNOW")]
+        assert len(await gateway.positions(symbol="SNOW")) == 2
+        assert [one["account"] for one in await gateway.accounts()] == ["alice", "alice", "bob", "bob", "fees", "fees"]
+        assert [one["collateral"] for one in await gateway.money()] == ["10.00", "10.00"]
+        assert (await gateway.payout("SNOW", 1))["long_amount"] == "10.00"

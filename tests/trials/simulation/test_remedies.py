@@ -1,0 +1,78 @@
+"""Each remedy switched off is found out by the seed that DESIGN.md names, and nothing is found with all of them on."""
+
+from __future__ import annotations
+
+import inspect
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import hatch_build
+import raftbook.trials.simulation
+from raftbook.trials.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
+from tests.support.effort import IS_LONG
+
+DESIGN = Path(raftbook.trials.simulation.__file__).with_name("DESIGN.md")
+COMPILED = hatch_build.sources(Path(hatch_build.__file__).parent)
+
+
+def seeds_of_the_table() -> dict[str, int]:
+    rows = [line.split("|") for line in DESIGN.read_text().splitlines() if line.startswith("| ")]
+    return {cells[1].strip(): int(cells[3]) for cells in rows if cells[3].strip().isdecimal()}
+
+
+SEEDS = seeds_of_the_table()
+
+
+@pytest.mark.quick
+def test_the_table_has_a_seed_for_every_remedy():
+    assert SEEDS.keys() == {remedy.name for remedy in REMEDIES}
+
+
+def case_of(remedy):
+    """A name in a compiled module cannot be replaced."""
+    modules = [inspect.getmodule(one.owner).__name__ for one in (remedy, remedy.besides) if one is not None]
+    is_in_compiled = any(f"{module.replace('.', '/')}.py" in COMPILED for module in modules)
+    return pytest.param(remedy, id=remedy.name, marks=pytest.mark.interpreted if is_in_compiled else ())
+
+
+@pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
+def test_without_it_that_seed_breaks_the_promise(remedy):
+    assert shows(remedy, SEEDS[remedy.name]) is not None
+
+
+LIVES = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
+
+
+@pytest.mark.parametrize(("life", "seed"), LIVES if IS_LONG else LIVES[::6])
+def test_with_it_none_of_those_seeds_does(life, seed):
+    life(seed, steps=REMEDY_STEPS)
+
+
+def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():
+    for remedy in REMEDIES:
+        switched_off = [one for one in (remedy, remedy.besides) if one is not None]
+        present = [vars(one.owner)[one.attribute] for one in switched_off]
+        with without(remedy):
+            assert all(vars(one.owner)[one.attribute] is one.fault for one in switched_off)
+        assert [vars(one.owner)[one.attribute] for one in switched_off] == present
+    assert any(remedy.besides is not None for remedy in REMEDIES)
+
+
+def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
+    name = "nothing is executed late"
+    command = [sys.executable, "-m", "cli", "simulate", "--seed", str(SEEDS[name]), "--without", name, "-o", "json"]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "broke a promise" in result.stderr
+    assert f'--without "{name}" --story' in result.stderr
+    assert result.returncode == 1
+
+
+def test_a_search_in_vain_says_so(monkeypatch):
+    monkeypatch.setattr("raftbook.trials.simulation.remedies.REMEDY_STEPS", 10)
+    remedy = REMEDIES[0]._replace(fault=vars(REMEDIES[0].owner)[REMEDIES[0].attribute])
+    finding = find(remedy, max_seeds=1)
+    assert (finding.seed, finding.tried) == (None, 1)
+    assert "none of 1" in as_markdown([finding])
