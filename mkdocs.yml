@@ -160,6 +160,8 @@ nav:
       - changelog.md
   - Inside:
       - architecture.md
+      - cluster.md
+      - serving.md
       - pysyncobj.md
       - simulator.md
       - benchmarks.md

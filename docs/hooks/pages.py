@@ -27,6 +27,8 @@ PROJECT_FOLDER: Final = Path(__file__).resolve().parents[2]
 PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "CHANGELOG.md": "changelog.md",
     "raftbook/ARCHITECTURE.md": "architecture.md",
+    "raftbook/cluster/README.md": "cluster.md",
+    "raftbook/serving/README.md": "serving.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/cluster/replication/PYSYNCOBJ.md": "pysyncobj.md",
     "raftbook/trials/simulation/DESIGN.md": "simulator.md",
@@ -44,7 +46,7 @@ LANGUAGES: Final[Mapping[str, str]] = {
 
 _MARKER: Final = re.compile(r'^!?\[[^\]]+\]\((\S+) "(code|include|inline)"\)$', re.MULTILINE)
 _TITLE: Final = re.compile(r"\A# .*\n+")
-_LINK: Final = re.compile(r"(?<!!)\[([^\]]+)\]\(([^)\s]+)\)")
+_LINK: Final = re.compile(r"\[([^\]]+)\]\(([^)\s]+)\)")
 
 
 def on_page_markdown(markdown: str, /, *, page: Page, config: MkDocsConfig, **_: object) -> str:

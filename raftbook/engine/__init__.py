@@ -70,6 +70,15 @@ The way of a new order, which is the way through the code:
     run_due_orders          what its trades made due runs in turn, as if it had just arrived
     Execution      what it led to: the events, and the order as it stands
 
+Three decisions shape the code:
+
+- An accepted order is paid for. An order that waits holds the most that it can cost. All balances and credit limits of
+  an asset together fit 64 bits.
+- A schedule is in the log, with the offsets of its time zone. Each step runs at its own time, so an outage changes no
+  trade, and no timer can die or fire twice. The timetable also tells the leader when to log an empty entry.
+- A contract's prices count from its floor, also in events and the history. So they are never negative, and matching is
+  the same for all instruments. `formats.json.numbers.price_text` adds the floor for a reader.
+
 docs/engine.md shows how to use it as a library.
 """
 

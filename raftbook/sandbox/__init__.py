@@ -1,6 +1,14 @@
 """A market that lives, for testing trading programs: real nodes, traders, a past, play money, and faults on request.
 
-One process directs, and each node has a process of its own. The engine and the doors know nothing of all this.
+A sandbox is real nodes with a thin layer before their doors. The engine and the doors do not know this layer. It makes
+requests fail on request, and gives new accounts play money. One more process, the director, owns the prices and the
+faults, and can kill a node.
+
+The traders are pure: they read a view of the market and return ordinary orders. So any node can act for them, and so
+can an exchange in memory, or a client of any cluster.
+
+The past is made before the nodes start. Its last day is traded, and older candles go straight into the history. The
+result is a snapshot and a history for each node. A reset opens a new copy of them in the same process.
 
     options.py        what a user can ask for
     market/           what is traded, the prices, the traders and the past
@@ -14,6 +22,7 @@ One process directs, and each node has a process of its own. The engine and the 
     guests.py         the traders as clients of any cluster
     handle.py         `Sandbox`: starts and steers one from Python
     pytest_plugin.py  the fixture
+    memory/           `raftbook.in_memory`: client, door and desk in the caller's thread, without network and log
 """
 
 from __future__ import annotations
