@@ -2,6 +2,7 @@
 
     types.py, commands.py, records.py, events.py       the values
     fields.py                                          the kinds of their fields, from which the rest follows
+    conversion.py                                      makes commands by the names of their fields
     codes.py                                           the numbers that stand for words
     command_bytes.py, entry_bytes.py                   the log: canonical CBOR with a version
     snapshot_rows.py, snapshot_bytes.py                snapshots

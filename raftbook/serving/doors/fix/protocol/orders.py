@@ -18,13 +18,12 @@ from raftbook.serving.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
     CancelAll,
-    CancelOrder,
     Command,
     NewList,
     NewOrder,
-    ReplaceOrder,
     SessionRequest,
 )
+from raftbook.vocabulary.conversion import cancel_order, new_order, replace_order, session_request
 from raftbook.vocabulary.types import (
     CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_IDS,
@@ -108,8 +107,6 @@ _SHORT_NUMBER: Final = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20})?")
 _SYMBOLS: Final = TextCheck(SYMBOL_PATTERN)
 _new_tuple: Final[Any] = tuple.__new__
 """Makes a NamedTuple from all its fields, in a third of the time."""
-assert NewOrder._fields[-5:] == ("trailing_percent", "proceeds", "if_reached", "generation", "label")
-assert ReplaceOrder._fields[5:] == ("not_after", "stop_price", "display_quantity", "expire_time")
 
 
 class Terms(NamedTuple):
@@ -143,25 +140,22 @@ class OrderRequest:
         self.terms = terms
 
     def step(self, session_id: int, connection: int, next_incoming: int) -> SessionRequest:
-        """The node adds the command, when that has its time limit."""
-        symbol, side, order_type, time_in_force, post_only, prevention, percent = self.terms
-        fields: object = (
-            session_id,
-            connection,
-            next_incoming,
-            b"",
-            self.name,
-            symbol,
-            side,
-            order_type,
-            time_in_force,
-            post_only,
-            prevention,
-            percent,
-            None,
+        """The log's record of this request, without its command. The node adds that once it has a time limit."""
+        terms = self.terms
+        return session_request(
+            session_id=session_id,
+            connection=connection,
+            next_incoming=next_incoming,
+            command=b"",
+            name=self.name,
+            symbol=terms.symbol,
+            side=terms.side,
+            order_type=terms.order_type,
+            time_in_force=terms.time_in_force,
+            post_only=terms.post_only,
+            self_trade_prevention=terms.self_trade_prevention,
+            trailing_percent=terms.trailing_percent,
         )
-        step: SessionRequest = _new_tuple(SessionRequest, fields)
-        return step
 
 
 class Named(NamedTuple):
@@ -305,33 +299,26 @@ def _new_order(message: Message, account: str, *, is_exit: bool = False) -> NewO
     quantity, amount = _quantity(message, tags.ORDER_QTY, 1), _quantity(message, tags.CASH_ORDER_QTY, 1)
     if quantity is not None and amount is not None:
         raise _invalid("OrderQty (38) and CashOrderQty (152) are both given; give one of them")
-    fields: object = (
-        symbol,
-        account,
-        name,
-        side,
-        order_type,
-        TimeInForce.DAY if time_in_force is None else time_in_force,
-        _price(message, tags.PRICE),
-        NO_QUANTITY if quantity is None else quantity,
-        post_only is not None,
-        None,  # not_after
-        _price(message, tags.STOP_PX),
-        _quantity(message, tags.MAX_FLOOR, 1),
-        _expire_time(message),
-        prevention,
-        amount if amount is not None and side is Side.BUY else None,
-        None,  # peg
-        None,  # peg_offset
-        None,  # trigger
-        percent,
-        amount if amount is not None and side is Side.SELL else None,
-        None,  # if_reached
-        None,  # generation
-        None,  # label
+    assert side is not None
+    assert order_type is not None
+    return new_order(
+        symbol=symbol,
+        account=account,
+        client_order_id=name,
+        side=side,
+        order_type=order_type,
+        time_in_force=TimeInForce.DAY if time_in_force is None else time_in_force,
+        price=_price(message, tags.PRICE),
+        quantity=NO_QUANTITY if quantity is None else quantity,
+        post_only=post_only is not None,
+        stop_price=_price(message, tags.STOP_PX),
+        display_quantity=_quantity(message, tags.MAX_FLOOR, 1),
+        expire_time=_expire_time(message),
+        self_trade_prevention=prevention,
+        spend=amount if side is Side.BUY else None,
+        proceeds=amount if side is Side.SELL else None,
+        trailing_percent=percent,
     )
-    order: NewOrder = _new_tuple(NewOrder, fields)
-    return order
 
 
 def _new_list(message: Message, account: str) -> NewList:
@@ -362,24 +349,21 @@ def _change(message: Message, account: str) -> OrderRequest:
     if not CLIENT_ORDER_IDS.allows(original.encode()):
         raise _RefusedError(Reason.UNKNOWN_ORDER, "OrigClOrdID (41) is not a valid ClOrdID")
     if message.kind == kinds.ORDER_CANCEL_REQUEST:
-        return OrderRequest(_new_tuple(CancelOrder, (account, None, original, None)), name, _NO_TERMS)
+        return OrderRequest(cancel_order(account=account, client_order_id=original), name, _NO_TERMS)
     terms = _terms(message)
     if message.has(tags.CASH_ORDER_QTY):
         raise _invalid("a replace cannot have CashOrderQty (152); use OrderQty (38)")
     if terms.symbol is not None and not _SYMBOLS.allows(terms.symbol.encode()):
         raise _invalid("a replace cannot change symbol; cancel the order, and enter a new one")
-    fields: object = (
-        account,
-        None,  # order_id
-        original,
-        _price(message, tags.PRICE),
-        _quantity(message, tags.ORDER_QTY, 0),
-        None,  # not_after
-        _price(message, tags.STOP_PX),
-        _quantity(message, tags.MAX_FLOOR, 0),
-        _expire_time(message),
+    command = replace_order(
+        account=account,
+        client_order_id=original,
+        price=_price(message, tags.PRICE),
+        quantity=_quantity(message, tags.ORDER_QTY, 0),
+        stop_price=_price(message, tags.STOP_PX),
+        display_quantity=_quantity(message, tags.MAX_FLOOR, 0),
+        expire_time=_expire_time(message),
     )
-    command: ReplaceOrder = _new_tuple(ReplaceOrder, fields)
     if terms.trailing_percent is not None and command.price is None:
         terms = terms._replace(order_type=None)  # A missing price stays, so this may be a stop_limit too.
     return OrderRequest(command, name, terms)
