@@ -279,9 +279,7 @@ def _carry_out(state: State, sessions: Sessions, session: Session, command: Requ
     if isinstance(inner, CancelAll) and _may_act_for(session, inner.account):
         state.refusal = CANCEL_REJECTED
         book = state.books.get(inner.symbol or "")
-        if sessions.has_rooms and command.name is not None and command.name in session.names:
-            state.refuse(Reason.DUPLICATE_CLIENT_ORDER_ID, NAME_IN_USE, book)
-        elif state.is_late(inner.not_after):
+        if state.is_late(inner.not_after):
             state.refuse(Reason.SUBMISSION_EXPIRED, None, book)
         else:
             cancel_all(state, inner)

@@ -243,14 +243,11 @@ def test_an_entry_forgets_sessions_until_many_reports_are_gone():
         assert crowd.counts() == left
 
 
-def test_a_session_remembers_the_name_of_a_mass_cancel_with_its_report():
+def test_a_mass_cancel_may_have_any_name_and_leaves_it_free():
     crowd = Crowd(1)
-    crowd.apply(INSTRUMENT, "1.1 in=2 name=q: a1 cancel_all", "a1 buy 1 A @ 1 id=a", "1.1 in=3 name=q: a1 cancel_all")
-    crowd.both.restore()
-    crowd.apply("1.1 in=4: a1 buy 1 A @ 1 id=q", *(f"1.1 in=4 mark reports out={number}" for number in range(1, 5)))
-    assert [crowd.outbox(1).report(number).reason for number in (2, 3)] == [Reason.DUPLICATE_CLIENT_ORDER_ID] * 2
-    crowd.report(1, 10, sends=True)
-    crowd.apply("1.1 in=5 name=q: a1 cancel_all")
+    crowd.apply(INSTRUMENT, "1.1 in=2 name=q: a1 cancel_all", "1.1 in=3: a1 buy 1 A @ 1 id=q")
+    assert len(crowd.both.exchange.orders()) == 1
+    crowd.apply("1.1 in=4 name=q: a1 cancel_all")
     assert crowd.both.exchange.orders() == []
 
 

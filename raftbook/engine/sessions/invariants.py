@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raftbook.engine.sessions.session import NO_ORDER
 from raftbook.engine.sessions.table import forget_time
 from raftbook.engine.state.order import Order
 from raftbook.vocabulary.event_bytes import decode_report
@@ -39,7 +38,7 @@ def check_sessions(state: State, sessions: Sessions) -> None:
         is_limited = sessions.has_rooms and session.outbox.sends_reports
         most = sessions.room.most_numbered if is_limited else None
         _require(session.outbox.most_numbered in (None, most), "only a mark for reports has a limit, from level 5 on")
-        _check_names(state, sessions, session)
+        _check_names(state, session)
     owned = [order_id for session in everyone for order_id in session.live]
     _require(len(owned) == len(dict.fromkeys(owned)), "a live order has one session, which is of its account")
     _require(sessions.report_count == sum(one.outbox.count for one in everyone), "the reports are counted")
@@ -97,7 +96,7 @@ def _check_marks(session: Session) -> None:
     _require(outbox.mark_report <= outbox.end, "only reports that exist have a number")
 
 
-def _check_names(state: State, sessions: Sessions, session: Session) -> None:
+def _check_names(state: State, session: Session) -> None:
     _require(not session.is_drop_copy or not session.names, "a drop copy has no orders")
     expected: dict[str, int] = {}
     name_count = live_count = 0
@@ -118,8 +117,7 @@ def _check_names(state: State, sessions: Sessions, session: Session) -> None:
         let_others_run()
         _require(earliest <= report < session.outbox.end, "a name is retired with a report that is kept")
         earliest = report
-        expected[name] = session.names.get(name, -1)
-        is_of_mass_cancel = sessions.has_rooms and expected[name] == NO_ORDER
-        _require(is_of_mass_cancel or 0 < expected[name] <= state.registry.last_order_id, "a name belongs to an order")
+        expected[name] = session.names.get(name, 0)
+        _require(0 < expected[name] <= state.registry.last_order_id, "a name belongs to an order")
     is_complete = expected == session.names and name_count + len(session.retired) == len(expected)
     _require(is_complete, "a name is that of one live order, or is retired once")

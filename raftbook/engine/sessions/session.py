@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.vocabulary.records import SessionRecord
@@ -11,9 +11,6 @@ from raftbook.vocabulary.types import SessionAction, SessionType
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
-
-NO_ORDER: Final = 0
-"""The order id in `names` for the name of a mass cancel."""
 
 
 class Risks(NamedTuple):

@@ -12,7 +12,7 @@ from librt.strings import BytesWriter
 
 from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.engine.sessions.room import READ_AFTER_NS, Room
-from raftbook.engine.sessions.session import NO_ORDER, Session
+from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
 from raftbook.vocabulary.event_bytes import FALSE, NIL, SHORT_ARRAY, TRUE, encode_plain, write_integer, write_text_bytes
@@ -164,7 +164,7 @@ class Sessions(Observer):
     def order_id_of(self, asker: Session, name: str) -> int | None:
         """The order that has or had this name in the session, or else in another one of its account."""
         for session in [asker, *self.by_account[asker.account]]:
-            if session.names.get(name, NO_ORDER) != NO_ORDER:
+            if name in session.names:
                 return session.names[name]
         return None
 
@@ -308,9 +308,6 @@ class Sessions(Observer):
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
         if self.asker is not None:
-            if self.has_rooms and self.request.name is not None:
-                self.asker.names[self.request.name] = NO_ORDER
-                self.asker.retire(self.request.name)
             count = min(canceled_count + (self.request.terms.canceled_before or 0), MAX_INTEGER)
             fields: list[object] = [self.request.name, None, None, None, self.request.command, None, False, count]
             self._deliver(journal, self.asker, self._write(journal, MASS_CANCELED, None, fields))

@@ -225,8 +225,6 @@ class NaiveExchange(FundedRecords):
             self.sessions.check_change(order)
             assert order is not None
             return command._replace(order_id=order.order_id, client_order_id=None)
-        elif isinstance(command, commands.CancelAll) and self.feature_level >= 5:
-            self.sessions.refuse_used_name()
         return command
 
     def _of_this_level(self, command: Command) -> Command:

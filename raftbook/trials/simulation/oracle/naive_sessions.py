@@ -43,16 +43,12 @@ TEN_MINUTES_NS: Final = 10 * 60 * 10**9
 
 @dataclass(slots=True, eq=False)
 class NaiveName:
-    """`until` is the report with which the name is forgotten, once that is known. A mass cancel has no order."""
+    """`until` is the report with which the name is forgotten, once that is known."""
 
     name: str
-    order: NaiveOrder | None
+    order: NaiveOrder
     is_current: bool = True
     until: int | None = None
-
-    @property
-    def order_id(self) -> int:
-        return 0 if self.order is None else self.order.order_id
 
 
 @dataclass(slots=True, eq=False)
@@ -75,7 +71,7 @@ class NaiveSession:
         return [one for one in self.all_names if one.until is None or one.until > self.dropped]
 
     def current_name(self, order_id: int) -> str | None:
-        return next((one.name for one in self.names if one.order_id == order_id and one.is_current), None)
+        return next((one.name for one in self.names if one.order.order_id == order_id and one.is_current), None)
 
     @property
     def limit(self) -> int:
@@ -275,24 +271,19 @@ class NaiveSessions:
     def named_order(self, command: commands.CancelOrder | commands.ReplaceOrder) -> NaiveOrder | None:
         assert self.asked is not None
         for one in self.asked[0].names:
-            answers_to = one.order is not None and (one.is_current or one.name == one.order.command.client_order_id)
-            if answers_to and (one.name == command.client_order_id or one.order_id == command.order_id):
+            answers_to = one.is_current or one.name == one.order.command.client_order_id
+            if answers_to and (one.name == command.client_order_id or one.order.order_id == command.order_id):
                 return self._if_known(one.order)
         return None
 
-    def _if_known(self, order: NaiveOrder | None) -> NaiveOrder | None:
+    def _if_known(self, order: NaiveOrder) -> NaiveOrder | None:
         return order if order in self._records.orders else None
-
-    def refuse_used_name(self) -> None:
-        assert self.asked is not None
-        session, request = self.asked
-        refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
 
     def check_change(self, order: NaiveOrder | None) -> None:
         """What a session checks before a cancel or a replace."""
         assert self.asked is not None
-        request = self.asked[1]
-        self.refuse_used_name()
+        session, request = self.asked
+        refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
         if order is None:
             raise RefusedError(Reason.UNKNOWN_ORDER)
         terms = ("symbol", "side", "order_type", "time_in_force", "post_only", "self_trade_prevention")
@@ -333,8 +324,6 @@ class NaiveSessions:
                 told = {"order": event.order, "reason": event.reason, "duplicate": event.duplicate}
                 self._report([session], event.kind, number, **told, **of_request)
             elif isinstance(event, MassCanceled):
-                if self._records.feature_level >= 5 and request.name is not None:
-                    session.all_names.append(NaiveName(request.name, None, False, len(session.reports) + 1))
                 count = min(event.canceled_count + (request.canceled_before or 0), LARGEST)
                 self._report([session], event.kind, number, canceled_count=count, **of_request)
 
@@ -366,7 +355,7 @@ class NaiveSessions:
             name = current or name
             if current is not None and state.status not in LIVE_STATUSES:
                 for one in session.names:
-                    if one.order_id == state.order_id and one.until is None:
+                    if one.order.order_id == state.order_id and one.until is None:
                         one.until = len(session.reports) + 1
                 session.change(open_orders=session.record.open_orders - 1)
                 if session.record.open_orders == 0 and session.record.connected_at is None:

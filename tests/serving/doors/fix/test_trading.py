@@ -276,9 +276,23 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
         await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
         venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
-        again = [cancel_all + "|97=Y", cancel_all, "35=q|11=a|530=7", BUY.format("q"), BUY.format("a") + "|97=Y"]
-        await check(client, again, *["35=r|531=0"] * 3, "150=8|103=6", "150=I|39=4")
+        client = await log_on(venue, client.number + 1)
+        await expect(client, "35=A")
+        await check(client, [cancel_all + "|97=Y", BUY.format("a") + "|97=Y"], "35=r|531=0", "150=I|39=4")
+        latest, client.number = client.number, 3
+        client.send(f"{cancel_all}|43=Y|122={stamp(time.time() - 1)}")
+        client.number = latest
+        await check(client, [])
         assert len(venue.node.state.exchange.orders()) == 260
+
+
+async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
+    async with Venue() as venue:
+        client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
+        never_arrived = f"|43=Y|122={stamp(time.time() - 1)}"
+        for name, more in (("a", ""), ("b", ""), ("c", never_arrived), ("q", "")):
+            await check(client, [BUY.format(name), cancel_all + more], "150=0", "150=4", "35=r|533=1")
+        await check(client, [BUY.format("d"), cancel_all + "|97=Y"], "150=0", "35=r|531=0")
 
 
 async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():

@@ -14,7 +14,6 @@ from collections import deque
 from math import inf
 from typing import Final
 
-from raftbook.engine.session_commands import NAME_IN_USE
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.formats.fix.echoes import short_label
@@ -81,7 +80,7 @@ _AT_ONCE: Final = frozenset(
 
 
 class _Answered:
-    """The names of the requests that a session's kept reports answer without changing an order: mostly refusals.
+    """The names of the requests that kept reports answer without changing an order: refusals and mass cancels.
 
     The exchange does not remember these names. Only a request with PossResend needs them, so they are read on demand.
     """
@@ -303,31 +302,26 @@ class LoggedSession:
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
     def _knows_names_for(self, request: Message) -> bool:
-        """Whether `_repetition` can judge the request. Mostly that is left to the exchange."""
-        is_resent = request.unchecked(tags.POSS_RESEND) == "Y"
-        if not is_resent and request.kind != kinds.ORDER_MASS_CANCEL_REQUEST:
+        """Whether `_was_answered` can judge the request."""
+        if request.unchecked(tags.POSS_RESEND) != "Y":
             return True
         end = self._end_of_answers()
         if end == MAX_INTEGER:
             return False
-        if is_resent and not self._answered.read_up_to(self._accepted.kept.outbox, end):
+        if not self._answered.read_up_to(self._accepted.kept.outbox, end):
             self.due_at_s = -inf
             return False
         return True
 
-    def _repetition(self, request: OrderRequest, message: Message, kept: KeptSession) -> str | None:
-        """Why the request must not be executed again.
+    def _was_answered(self, request: OrderRequest, kept: KeptSession) -> bool:
+        """Whether a kept report answers this request with PossResend, and the exchange would not notice that.
 
-        A large mass cancel begins before the exchange sees its name, so the node has to check that.
+        The exchange knows the names of orders. It does not compare the name of a mass cancel with any.
         """
-        if isinstance(request.command, CancelAll) and request.name in kept.names:
-            return NAME_IN_USE
-        if message.flag(tags.POSS_RESEND):
-            names = _names_of(request.command, request.name)
-            is_known_to_exchange = all(name in kept.names for name in names)
-            if not is_known_to_exchange and any(name in self._answered.names for name in names):
-                return _ANSWERED_BEFORE
-        return None
+        names = _names_of(request.command, request.name)
+        if not isinstance(request.command, CancelAll) and all(name in kept.names for name in names):
+            return False
+        return any(name in self._answered.names for name in names)
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
         kept = self._accepted.kept
@@ -364,8 +358,8 @@ class LoggedSession:
 
     def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
         request = request_of(message, kept.account, self._max_resent_age_s, ages_cancels=self._may_be_forgotten)
-        if isinstance(request, OrderRequest) and (detail := self._repetition(request, message, kept)) is not None:
-            request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, detail)
+        if isinstance(request, OrderRequest) and message.flag(tags.POSS_RESEND) and self._was_answered(request, kept):
+            request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, _ANSWERED_BEFORE)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
             request = self._completion.of(request, message, self._log.exchange, kept)
         self._has_routes = self._has_routes or self._session.route != ""
