@@ -359,6 +359,7 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
     reached += sum((live_at_a_venue(seed).reached for seed in range(1, 7)), Counter())
+    reached += live(1, tight=True).reached
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []
