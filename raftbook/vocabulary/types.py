@@ -614,3 +614,11 @@ class Number(NamedTuple):
 def with_lowest_terms(fields: Iterable[object]) -> list[object]:
     """These fields of an order, with each number in lowest terms."""
     return [Number(field[0], field[1]).in_lowest_terms() if isinstance(field, tuple) else field for field in fields]
+
+
+def fine_units(mantissa: int, decimals: int) -> int:
+    """Returns an amount with MAX_DECIMALS decimals, so that any two can be added.
+
+    A notional may have more decimals than that. These are zeros.
+    """
+    return mantissa * POWERS_OF_TEN[MAX_DECIMALS] // POWERS_OF_TEN[decimals]

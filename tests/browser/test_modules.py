@@ -697,21 +697,6 @@ async def test_what_can_be_sold_is_whole_lots(blank: Page):
     assert told == ["1500n", "10n", "0n"]
 
 
-async def test_an_account_is_valued_through_the_fewest_markets_and_an_asset_without_a_price_is_named(blank: Page):
-    prices = [("ETH", "BTC", "0.05"), ("BTC", "USD", "60000.00"), ("ETH", "USD", "2999"), ("USD", "JPY", "150")]
-    prices += [("SOL", "BTC", "0.002"), ("GOLD", "CHF", "2000")]
-    has = {"USD": "-10.50", "BTC": "0.5", "ETH": "2", "JPY": "300", "SOL": "1", "GOLD": "1", "CHF": "0.00"}
-    code = """const markets = argument[0].map(([base, quote, price]) => ({base, quote, price}));
-      const balances = Object.entries(argument[1]).map(([asset, balance]) => ({asset, balance}));
-      const { values, total, unpriced } = valuation.valueIn("USD", balances, markets, new Map([["USD", 2]]));
-      return [Object.fromEntries(values), total, unpriced]"""
-    assert await run(blank, "valuation", code, [prices, has]) == [
-        {"USD": "-1050n", "BTC": "3000000n", "ETH": "599800n", "JPY": "200n", "SOL": "12000n", "CHF": "0n"},
-        "3610950n",
-        ["GOLD"],
-    ]
-
-
 async def test_balances_are_those_of_the_last_message(blank: Page):
     code = """const balances = new funds.Balances();
       const usd = {name: "USD", decimals: 6};

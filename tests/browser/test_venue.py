@@ -118,7 +118,7 @@ async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page)
     form = await fill(page, typed="rain")
     await expect(form.get_by_role("button", name="End")).to_be_disabled()
     await send(page, "End", typed="RAIN")
-    await press(row(page, "RAIN unsettled"), "Settle")
+    await press(row(page, "RAIN not_settled"), "Settle")
     await press(page, "Void")
     await expect(page.get_by_label("Result")).to_contain_text("Longs5.00 USD")
     await press(page, "Yes")
@@ -208,18 +208,6 @@ async def test_a_schedule_is_saved_for_several_and_each_keeps_its_end(venue: str
     await row(page, "GADGET").get_by_role("link").click()
     await expect(steps.locator("tbody tr").last).to_contain_text("Ended")
     await expect(page.locator(".facts")).to_contain_text("09:00 trading · 17:30 closed")
-
-    listings = [
-        {"status": "auction", "volatility_auction_since": 1},
-        {"status": "auction", "volatility_auction_since": 1, "schedule": {"volatility_auction_s": 60}},
-        *({"status": "closed", "schedule": {"offsets": [{"from_s": last}] * 3}} for last in (10**7, 10**8)),
-        {"status": "closed", "schedule": {"offsets": [{"from_s": 0}]}},
-    ]
-    code = """async (listings) => {
-      const { needsOf } = await import("/assets/admin/needs.js");
-      return listings.map((listing) => needsOf([listing], 0).map(({ need }) => need));
-    }"""
-    assert await page.evaluate(code, listings) == [["auction"], [], ["offsets"], [], []]
 
 
 async def test_a_deposit_with_a_lost_answer_is_unknown_and_counts_once(venue: str, page: Page):

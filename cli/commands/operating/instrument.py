@@ -21,8 +21,9 @@ from cli.common.submission import submit_and_report, submit_each, submits, with_
 from cli.display.errors import ExitCode, WrongUsageError, option_of, tell
 from cli.display.output import print_result
 from cli.display.tables import FittingTable, Json
-from cli.display.venue import ATTENTION, moment, needs_of, payout_words, skipped_trades, timetable_view
+from cli.display.venue import ATTENTION, moment, payout_words, skipped_trades, timetable_view
 from raftbook.errors import ConfigError, ProblemError, RaftbookError
+from raftbook.queries.attention import needs_of
 from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Settle, Uncross
 from raftbook.vocabulary.types import Reason, TradingStatus
 

@@ -30,14 +30,14 @@ from raftbook.records.history.money.movements import (
     changes_by_trade,
     changes_by_transfer,
 )
-from raftbook.records.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.postings import PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
 from raftbook.records.history.sections import Blocks, Wanted, add_stored_sums, blocks_with
 from raftbook.records.history.store import Reader, read_block, read_fresh
 from raftbook.vocabulary.codes import BUY, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
 
 MOST_LARGE_BLOCKS: Final = 128
 """The blocks of an earlier release have no sums. One way reads at most so many of them, so that the answer comes."""

@@ -6,5 +6,5 @@ reader.py      reads a roster in a process of its own, for nodes
 owners.py      whether an account is somebody else's
 keys.py        the keys of the people, which follow from the administrator's
 cards.py       the sheet with a link and a QR code for each person
-ranking.py     what each account is worth, and what it has gained
+ranking.py     the accounts in the order of what they have gained
 """

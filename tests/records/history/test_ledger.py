@@ -13,13 +13,13 @@ from raftbook.records.history import ledger, sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.records.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.questions import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, FeeAsset, Number, Side, TransferType
+from raftbook.vocabulary.types import MAX_INTEGER, FeeAsset, Number, Side, TransferType, fine_units
 from tests.records.history.earlier_file import write_earlier_file
 from tests.records.history.money_market import ACCOUNTS, ASSETS, money_market
 from tests.records.history.played import START_NS, Played

@@ -53,6 +53,7 @@ QUERIES = {
     "/v1/balances": ["", "account=u0"],
     "/v1/positions": ["", "symbol=RAIN"],
     "/v1/instruments/{symbol}/payout": ["price=1"],
+    "/v1/accounts/{account}/value": ["asset=USD"],
     "/v1/ranking": ["asset=USD"],
     "/v1/fills": ["", "limit=5"],
     "/v1/trades": ["", "limit=5"],
@@ -96,6 +97,7 @@ NO_KEY = "/v1/key"
 UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
+    "/v1/attention": "looks at each instrument, in slices",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
     "/api/v3/openOrderList": "looks at the open orders of the account",

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import msgspec
-import pytest
 
 from raftbook.cluster.config.cluster import RankingConfig
 from raftbook.formats.json import command_from_fields
-from raftbook.serving.group.ranking import Held, Valuation, median_price
+from raftbook.queries.worth import Held, Prices, median_price
+from raftbook.serving.group.ranking import Valuation
 from tests.engine.scripting import Session
 from tests.support.keyed_venue import ADMIN, READER, assert_refused, config_with_keys, venue_of
 from tests.support.memory_node import make_config
@@ -31,6 +31,10 @@ async def test_value_and_profit_are_known_or_said_to_be_unknown(monkeypatch):
         await venue.submit(*(command_from_fields(one["op"], one) for one in commands))
         async with venue.unchecked_client(READER) as client:
             found = (await client.get("/v1/ranking")).json()
+        async with venue.unchecked_client(ADMIN) as admin:
+            for one in found["accounts"]:
+                own = (await admin.get(f"/v1/accounts/{one['account']}/value?asset=USD")).json()
+                assert (own["value"], own["unpriced"]) == (one["value"], one["unpriced"])
         return [tuple(one.values()) for one in found["accounts"]], " ".join(found["warnings"])
 
     rows, warnings = await after(
@@ -68,33 +72,11 @@ async def test_value_and_profit_are_known_or_said_to_be_unknown(monkeypatch):
     assert "profits are unknown" in warnings
 
 
-@pytest.mark.parametrize(
-    ("trades", "price"),
-    [
-        pytest.param([("ben", 2, 50), ("ben", 1, 900)], 50, id="a small trade between friends"),
-        pytest.param([("ben", 1, 50), ("ben", 1, 900)], 50, id="a tie goes to the earlier price"),
-        pytest.param([("ben", 1, 50), ("ben", 1, 2)], 50, id="also if that is the higher one"),
-        pytest.param([("ben", 1, 50), ("ann", 500, 900)], 50, id="a large trade with oneself"),
-        pytest.param([("ben", 2, 50), ("ben", 2, 60), ("ben", 3, 70)], 60, id="the middle of the quantity"),
-        pytest.param([("ben", 500, 50), *[("ben", 1, 60)] * 100], 60, id="old trades do not count"),
-        pytest.param([("ben", 1, 50), *[("ann", 1, 900)] * 100], 50, id="many trades with oneself"),
-        pytest.param([("ann", 1, 50)], None, id="only a trade with oneself"),
-    ],
-)
-def test_the_price_of_holdings_when_ann_buys(trades, price):
-    session = Session()
-    lines = ["instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"]
-    for count, (seller, quantity, at) in enumerate(trades):
-        lines += [f"{seller} sell {quantity} ACME @ {at} id=s{count}", f"ann buy {quantity} ACME @ {at} id=b{count}"]
-    session.run(lines)
-    assert median_price(session.exchange.books["ACME"]) == price
-
-
 def test_a_position_without_a_price_makes_the_profit_unknown():
     session = Session()
     listing = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
     session.run(["level 5", "asset USD decimals=0", listing])
-    valuation = Valuation(session.exchange, "USD", {"RAIN": None})
+    valuation = Valuation(Prices(session.exchange, "USD", median_price), ())
     valuation.add("ann", Held({}, {"RAIN": 3}), {})
     (ann,) = valuation.ranking().accounts
     assert (ann.profit, ann.unpriced) == (None, ["contract RAIN"])

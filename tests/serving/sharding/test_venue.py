@@ -32,3 +32,10 @@ async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypat
         assert [one["account"] for one in await gateway.accounts()] == ["alice", "alice", "bob", "bob", "fees", "fees"]
         assert [one["collateral"] for one in await gateway.money()] == ["10.00", "10.00"]
         assert (await gateway.payout("SNOW", 1))["long_amount"] == "10.00"
+
+        await gateway.submit_many([{"op": "set_status", "symbol": one, "status": "halted"} for one in ("RAIN", "SNOW")])
+    needs = (await market.http.get("/v1/attention")).json()
+    assert [(need["shard"], need["symbol"]) for need in needs] == [("north", "RAIN"), ("south", "SNOW")]
+    value = "/v1/accounts/alice/value?asset=USD"
+    assert (await market.http.get(f"{value}&shard=south")).json()["positions"] == {"SNOW": "7.00"}
+    assert (await market.http.get(value)).json()["field"] == "shard"

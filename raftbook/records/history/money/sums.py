@@ -9,8 +9,8 @@ symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row
 | a contract | the same, and how many widths: one for each unit that it closed, less one for each that it sold |
 | `=` and an asset | the amount of its transfers and payouts, in fine units |
 
-The row COLLECTED has the fees of each symbol, as its fee account got them. *Fine units* have MAX_DECIMALS decimals,
-since an asset can get other decimals.
+The row COLLECTED has the fees of each symbol, as its fee account got them. Amounts are in fine units, since an asset
+can get other decimals.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import msgspec
 
 from raftbook.records.history.money.movements import Change, buyers_fee_asset
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.types import MAX_DECIMALS, POWERS_OF_TEN
+from raftbook.vocabulary.types import fine_units
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -36,11 +36,6 @@ _OF_ASSET: Final = "="
 # JSON, since sums may be beyond 64 bits.
 _encode: Final = msgspec.json.Encoder().encode
 _decode: Final = msgspec.json.Decoder(dict[str, list[int]]).decode
-
-
-def fine_units(mantissa: int, decimals: int) -> int:
-    """A notional may have more decimals than fine units. These are zeros."""
-    return mantissa * POWERS_OF_TEN[MAX_DECIMALS] // POWERS_OF_TEN[decimals]
 
 
 @final

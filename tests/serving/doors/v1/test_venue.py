@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+
 from raftbook.formats.json import command_from_fields
 from raftbook.serving.desk.mass_cancels import AT_ONCE
 from raftbook.serving.doors.v1.venue import holdings, pages
@@ -57,6 +59,21 @@ async def test_a_schedule_gets_its_offsets_and_shows_its_steps(http, service):
     assert (await read(http, "/v1/instruments"))[0]["next_step"]["time"] > service.log_time_now
     await http.post(SCHEDULE, json={})
     assert "schedule" not in await read(http, SCHEDULE)
+
+
+async def test_the_value_of_an_account_and_what_waits_for_the_operator(http):
+    await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"))
+    found = await read(http, "/v1/accounts/alice/value", asset="USD")
+    assert (found["positions"], found["unpriced"]) == ({"RAIN": "7.00"}, [])
+    assert Decimal(found["value"]) == Decimal(found["balances"]["USD"]) + 7
+    await enter(http, {"op": "add_asset", "asset": "EUR", "decimals": 2})
+    found = await read(http, "/v1/accounts/alice/value", asset="EUR")
+    assert [*found.values()] == ["alice", "EUR", "0.00", ["USD"], {"USD": None}, {"RAIN": None}]
+    assert (await http.get("/v1/accounts/alice/value?asset=YEN")).json()["code"] == "unknown_asset"
+
+    assert await read(http, "/v1/attention") == []
+    await enter(http, {"op": "set_status", "symbol": "RAIN", "status": "ended"})
+    assert [(need["symbol"], need["reason"]) for need in await read(http, "/v1/attention")] == [("RAIN", "not_settled")]
 
 
 async def test_the_stream_adds_offsets_too(client):

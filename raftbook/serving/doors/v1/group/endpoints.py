@@ -13,25 +13,25 @@ from starlette.requests import Request
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
 from raftbook.formats.json.numbers import number_text
+from raftbook.queries.worth import Held, Medians, held_by
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.movements import changes_by_transfer
-from raftbook.records.history.money.sums import fine_units
 from raftbook.records.history.questions import Find, Page
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
-from raftbook.serving.doors.v1.http.accounts import SLICE_ACCOUNTS, of_all_accounts
+from raftbook.serving.doors.v1.http.accounts import SLICE_ACCOUNTS, of_all_accounts, prices_in
 from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.body import read_document
 from raftbook.serving.doors.v1.reading.query import ASSET, Query, settle_read
 from raftbook.serving.group.owners import KnownKey, Owners
-from raftbook.serving.group.ranking import Held, Ranking, Valuation, held_by, median_price
+from raftbook.serving.group.ranking import Ranking, Valuation
 from raftbook.serving.group.reader import read_roster_apart
 from raftbook.serving.group.roster import REFERENCE_PREFIX, Roster, check_owners, mark_done
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.events import TransferEvent
-from raftbook.vocabulary.types import Role, TransferType
+from raftbook.vocabulary.types import Role, TransferType, fine_units
 
 _TAG: Final = "Accounts"
 _IN_ASSET: Final = ASSET._replace(
@@ -57,14 +57,14 @@ class GroupHandlers(Handlers):
     def __init__(self, desk: NodeDesk) -> None:
         super().__init__(desk)
         self._one_reader = asyncio.Lock()
+        self._medians = Medians()
 
     @read_endpoint("/v1/ranking", Ranking, query=(_IN_ASSET,), problems=problem_codes.RANKING_OFF, tag=_TAG)
     async def ranking(self, request: Request, query: Query) -> Reading:
         """The value and the profit of each account, the best first. Fee accounts are left out.
 
-        The value is that of balances and positions. A price is the median of the latest 100 trades, weighted by their
-        quantities and without self-trades. The profit is the value less what came in by deposits and transfers, at the
-        same prices. Where keys are required, this needs an admin key, unless `[ranking]` is enabled.
+        The value is as in `/v1/accounts/{account}/value`. The profit is the value less what came in by deposits and
+        transfers, at the same prices. Where keys are required, this needs an admin key, unless `[ranking]` is enabled.
         """
         key = caller_of(request.scope).record
         is_open = self._reads.config.ranking.enabled or self._desk.keys is None
@@ -84,11 +84,8 @@ class GroupHandlers(Handlers):
                 return held_by(exchange, account, contracts[count])
 
             log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
-            medians = {}
-            for book in list(self._reads.state.exchange.books.values()):
-                medians[book.symbol] = median_price(book)
-                await turn()
-            valuation = Valuation(self._reads.state.exchange, asset, medians)
+            prices = await prices_in(asset, self._desk, self._medians)
+            valuation = Valuation(prices, {one.fee_account for one in self._reads.state.exchange.instruments.values()})
             came_in: dict[str, Counter[str]] = defaultdict(Counter)
 
             def add(transfer: TransferEvent) -> None:

@@ -12,10 +12,13 @@ from raftbook.engine.exchange import Exchange
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json import decimal_text, record_to_json
 from raftbook.formats.json.report_text import record_text
+from raftbook.queries.worth import Medians, Prices, Worth, account_worth
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import accounts_with_money
+from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http.answers import AccountValue
 from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, ASSET, Query, settle_read
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
@@ -25,10 +28,15 @@ from raftbook.vocabulary.types import FEE_DECIMALS
 SLICE_ACCOUNTS: Final = 100
 """How many accounts' balances are written in one turn of the loop. It takes 1 to 3 ms."""
 _TAG: Final = "Accounts"
+_IN_ASSET: Final = ASSET._replace(required=True, description="The asset of all figures.")
 _FoundT = TypeVar("_FoundT")
 
 
 class AccountHandlers(Handlers):
+    def __init__(self, desk: NodeDesk) -> None:
+        super().__init__(desk)
+        self._medians = Medians()
+
     @read_endpoint("/v1/assets", list[documents.Asset], tag=_TAG)
     async def list_assets(self, _: Request, query: Query) -> Answer:
         """All assets, in the order in which they were added."""
@@ -74,6 +82,47 @@ class AccountHandlers(Handlers):
         document = {**record_to_json(exchange.account_record(account)), "fees": fees}
         warning = KnownAccounts(exchange, caller).warning(account)
         return Answer(document if warning is None else {**document, "warning": warning}, log_index)
+
+    @read_endpoint("/v1/accounts/{account}/value", AccountValue, query=(_IN_ASSET,), tag=_TAG)
+    async def get_value(self, request: Request, query: Query) -> Reading:
+        """What the balances and positions of an account are worth in one asset.
+
+        The price of a market is the median of its latest 100 trades, weighted by their quantities and without
+        self-trades. An asset gets its price through as few markets as possible. A position counts as what a settlement
+        at that price would pay.
+        """
+        account = query["account"]
+        caller_of(request.scope).check_account(account)
+        await settle_read(self._desk, query)
+
+        async def read() -> Answer:
+            prices = await prices_in(query["asset"], self._desk, self._medians)
+            state = self._reads.state
+            total, balances, positions = account_worth(state.exchange, account, prices)
+
+            def text(worth: Worth) -> str | None:
+                return None if worth.unpriced else decimal_text(worth.value, prices.decimals)
+
+            document = {
+                "account": account,
+                "asset": prices.asset,
+                "value": decimal_text(total.value, prices.decimals),
+                "unpriced": total.unpriced,
+                "balances": {asset: text(worth) for asset, worth in balances.items()},
+                "positions": {symbol: text(worth) for symbol, worth in positions.items()},
+            }
+            return Answer(document, state.index)
+
+        return Reading(len(self._reads.state.exchange.books), read)
+
+
+async def prices_in(asset: str, desk: NodeDesk, medians: Medians) -> Prices:
+    """The prices at the moment when this returns. Each median that must be found again takes a turn of its own."""
+    for book in list(desk.reads.state.exchange.books.values()):
+        if not medians.is_known(book):
+            medians.of(book)
+            await desk.slices.turn()
+    return Prices(desk.reads.state.exchange, asset, medians.of)
 
 
 async def balances_of_all(

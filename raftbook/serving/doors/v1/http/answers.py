@@ -279,6 +279,29 @@ class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
     positions: list[Position]
 
 
+class AccountValue(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What an account is worth in `asset`. `value` leaves out the assets and contracts in `unpriced`.
+
+    `balances` has the value of each asset, and `positions` that of each open position. It is null without a price.
+    Each figure is rounded by itself.
+    """
+
+    account: Account
+    asset: Asset
+    value: SignedDecimalText
+    unpriced: list[str]
+    balances: dict[str, SignedDecimalText | None]
+    positions: dict[str, SignedDecimalText | None]
+
+
+class Need(Struct, kw_only=True, forbid_unknown_fields=True):
+    """Something that an instrument waits for an operator to do. `detail` says what to do."""
+
+    symbol: Symbol
+    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+    detail: str
+
+
 class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
 

@@ -17,13 +17,14 @@ from raftbook.formats.json.market import candle_to_json, candles_to_json, level3
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.views import listing_writer
 from raftbook.market_data.candles import CANDLE_INTERVALS
+from raftbook.queries.attention import needs_of
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
 from raftbook.serving.doors.callers import caller_of
-from raftbook.serving.doors.v1.http.answers import Tickers
-from raftbook.serving.doors.v1.http.endpoint import Answer, Copy, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.answers import Need, Tickers
+from raftbook.serving.doors.v1.http.endpoint import Answer, Copy, Handlers, Reading, read_endpoint
 from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
 from raftbook.serving.doors.v1.reading.query import (
     SYMBOL,
@@ -47,6 +48,7 @@ MAX_BOOK_ORDERS: Final = 25_000
 DAYS_TIMEOUT_S: Final = 1.0
 """Tickers are answered without the figures of the day if the history takes longer."""
 
+_SLICE_LISTINGS: Final = 100
 _TAG: Final = "Market"
 _DEPTH: Final = integer_parameter(
     "depth",
@@ -128,6 +130,26 @@ class MarketHandlers(Handlers):
             if wants_all or not _is_over(book)
         ]
         return Answer(Items(listed, lambda write: write()), log_index)
+
+    @read_endpoint("/v1/attention", list[Need], tag=_TAG)
+    async def list_needs(self, _: Request, query: Query) -> Reading:
+        """What waits for an operator: halts, endless volatility auctions, contracts to settle, and old schedules."""
+        await settle_read(self._desk, query)
+
+        async def read() -> Answer:
+            state, now = self._reads.state, self._reads.log_time_now
+            exchange, log_index = state.exchange, state.index
+            listed = [
+                listing_writer(exchange, name, now) for name, book in exchange.books.items() if not _is_over(book)
+            ]
+            needs: list[dict[str, str]] = []
+            for count, write in enumerate(listed, 1):
+                needs += needs_of(write(), now)
+                if count % _SLICE_LISTINGS == 0:
+                    await self._desk.slices.turn()
+            return Answer(Items(needs, lambda need: need), log_index)
+
+        return Reading(len(self._reads.state.exchange.books), read)
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG

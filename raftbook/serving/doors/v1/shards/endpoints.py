@@ -108,7 +108,8 @@ class ShardHandlers(ForwardingHandlers):
             (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
-            (self._list, (), (HoldingHandlers.money,)),
+            (self._list, (), (HoldingHandlers.money, market.list_needs)),
+            (self._value, (_SHARD._replace(required=True),), (AccountHandlers.get_value,)),
             (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
@@ -134,6 +135,10 @@ class ShardHandlers(ForwardingHandlers):
             choices = ", ".join(self._map.names) + (", or a symbol" if "symbol" in query.values else "")
             malformed("shard", f"name one of {choices}: each shard has its own history")
         return await self._read(shard, request, query)
+
+    async def _value(self, request: Request, query: Query) -> Answer:
+        """Each shard has its own balances and prices."""
+        return await self._read(self._map.checked_name(query["shard"]), request, query)
 
     async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> Answer:
         """A node's answer to the same request, with `changes` in its query. None leaves a parameter out."""

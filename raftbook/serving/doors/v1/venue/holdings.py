@@ -17,7 +17,7 @@ from raftbook.errors import NotReadyError
 from raftbook.formats.json import Json, decimal_text, record_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.report_text import record_text
-from raftbook.records.history.money.sums import COLLECTED, Sums, fine_units
+from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.questions import Fees, FindFees
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
@@ -35,7 +35,7 @@ from raftbook.serving.doors.v1.venue.pages import (
 )
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import BalanceRecord, PositionRecord
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, fine_units
 
 _TAG: Final = "Accounts"
 _POSITIONS: Final = integer_parameter(

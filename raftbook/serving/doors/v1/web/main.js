@@ -325,7 +325,7 @@ function followBalances(chosen) {
   positionsFeed = null;
   positions = new Positions();
   followPositions();
-  balancesView.show(balances, positions);
+  balancesView.show(chosen, balances, positions);
   fees = new Map();
   showFunds();
   const shown = balances;

@@ -49,6 +49,8 @@ NEEDED = {
     "GET /readyz": None,
     "GET /v1/stream": None,
     "GET /v1/accounts/{account}": Role.READ,
+    "GET /v1/accounts/{account}/value": Role.READ,
+    "GET /v1/attention": Role.READ,
     "GET /v1/assets": Role.READ,
     "GET /v1/balances": Role.READ,
     "GET /v1/book/{symbol}": Role.READ,
@@ -158,6 +160,7 @@ async def test_a_route_serves_the_roles_that_it_is_for_and_no_others(venue, key,
             for name, value in IN_PATHS.items():
                 path = path.replace(f"{{{name}}}", value)
             query = "?account=alice" if path.startswith("/v1/orders") and "by-client-id" not in path else ""
+            query = "?asset=USD" if path.endswith("/value") else query
             response = await client.request(method, path + query)
             needed = NEEDED[route]
             if needed is not None and role is None:

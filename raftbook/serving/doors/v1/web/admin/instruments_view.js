@@ -1,13 +1,12 @@
 // The operator's first view: what needs a hand, and all instruments.
 
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
-import { needsOf } from "./needs.js";
 import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
 import { editSchedule } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { element } from "../basics/dom.js";
 import { grouped, showCountdown, showTime } from "../basics/format.js";
-import { stepInWords } from "../basics/reasons.js";
+import { sentence, stepInWords } from "../basics/reasons.js";
 
 /** Each indication takes a request, so the auctions take turns. */
 const INDICATIONS_AT_ONCE = 8;
@@ -15,11 +14,12 @@ const INDICATIONS_AT_ONCE = 8;
 const toSettle = (_, { symbol }) => location.assign(`#settle/${symbol}`);
 const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
 
+/** The words and the buttons for each `reason` of GET /v1/attention. */
 const NEEDS = {
   halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
-  auction: { text: (listing) => `A volatility auction began at ${showTime(listing.volatility_auction_since)}, and nothing ends it.`, actions: { Uncross: uncross } },
-  unsettled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(listing.position_count, "account")} waiting.`, actions: { Settle: toSettle } },
-  offsets: { text: ({ schedule }) => `Its offsets of ${schedule.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
+  volatility_auction: { text: (listing) => `A volatility auction began at ${showTime(listing.volatility_auction_since)}, and nothing ends it.`, actions: { Uncross: uncross } },
+  not_settled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(listing.position_count, "account")} waiting.`, actions: { Settle: toSettle } },
+  offsets_run_out: { text: ({ schedule }) => `Its offsets of ${schedule.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
 };
 
 export function instrumentsView(venue) {
@@ -30,10 +30,10 @@ export function instrumentsView(venue) {
   const needs = new Table({
     columns: [
       { title: "Instrument", cell: ({ listing }) => named(listing) },
-      { title: "Why", cell: ({ listing, need }) => NEEDS[need].text(listing) },
+      { title: "Why", cell: ({ listing, reason, detail }) => NEEDS[reason]?.text(listing) ?? sentence(detail) },
     ],
-    key: ({ listing, need }) => `${listing.symbol} ${need}`,
-    actions: ({ listing, need }) => bound(NEEDS[need].actions, listing),
+    key: ({ symbol, reason }) => `${symbol} ${reason}`,
+    actions: ({ listing, reason }) => bound(NEEDS[reason]?.actions ?? {}, listing),
     empty: "Nothing needs a hand.",
   });
   const table = new Table({
@@ -71,10 +71,13 @@ export function instrumentsView(venue) {
     const bySymbol = new Map(tickers.map((ticker) => [ticker.symbol, ticker]));
     listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
     await loadIndications();
-    const waiting = needsOf(listings, clusterClock.now());
+    table.show(found());
+    const waiting = (await venue.read("/v1/attention")).flatMap((need) => {
+      const listing = listings.find(({ symbol }) => symbol === need.symbol);
+      return listing === undefined ? [] : [{ ...need, listing }]; // The next refresh lists a new instrument.
+    });
     needs.show(waiting);
     needs.node.parentElement.classList.toggle("urgent", waiting.length > 0);
-    table.show(found());
   }
 
   const tools = [

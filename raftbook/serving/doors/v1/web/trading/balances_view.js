@@ -1,37 +1,41 @@
-// The table of balances, and the account's total value.
+// The table of balances, and the account's total value. The node works out the values.
 
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shorter } from "./funds.js";
-import { grouped, showUnits } from "../basics/format.js";
-import { valueIn } from "./valuation.js";
+import { grouped } from "../basics/format.js";
 
-const PRICES_INTERVAL_MS = 2_000;
+const VALUES_INTERVAL_MS = 2_000;
+/** After a change of the account, the values are loaded sooner. */
+const SHORTEST_INTERVAL_MS = 500;
 /** A value has two decimals, and more while it has fewer digits than this. */
 const VALUE_DIGITS = 6;
 const MOST_NAMED = 3;
 
 export class BalancesView {
+  #account = "";
   #balances = null;
   #positions = null;
   /** The asset in which values are shown; null while none is known. */
   #target = null;
-  /** As in GET /v1/tickers; null before the first answer. */
-  #tickers = null;
+  /** The last answer to GET /v1/accounts/{account}/value. It may be about another account or asset. */
+  #worth = null;
+  #isOutdated = false;
   #isLoading = false;
   #api;
   #instruments;
   #assets;
+  #draw = everyFrame(() => this.#render());
 
   /** `instruments` is a Map by symbol, and `assets` has the decimals by name. */
   constructor(api, instruments, assets) {
     this.#api = api;
     this.#instruments = instruments;
     this.#assets = assets;
-    this.render = everyFrame(() => this.#render());
-    setInterval(() => this.#loadPrices(), PRICES_INTERVAL_MS);
+    setInterval(() => this.#loadValues(), VALUES_INTERVAL_MS);
   }
 
-  show(balances, positions) {
+  show(account, balances, positions) {
+    this.#account = account;
     this.#balances = balances;
     this.#positions = positions;
     this.render();
@@ -43,33 +47,39 @@ export class BalancesView {
     this.render();
   }
 
-  async #loadPrices() {
-    if (this.#isLoading || this.#target === null || this.#isEmpty || document.hidden) return;
+  /** Shows the balances and positions as they are now, and asks for their values. */
+  render() {
+    this.#draw();
+    this.#loadValues();
+  }
+
+  /** One request runs at a time, so that a late answer never replaces a newer one. */
+  async #loadValues() {
+    this.#isOutdated = true;
+    if (this.#isLoading) return;
     this.#isLoading = true;
-    // Without an answer the last prices stay; the top bar tells about the connection.
-    const answer = await this.#api.get("/v1/tickers").catch(() => null);
+    while (this.#isOutdated && this.#target !== null && !this.#isEmpty && !document.hidden) {
+      this.#isOutdated = false;
+      // Without an answer the last values stay; the top bar tells about the connection.
+      const answer = await this.#api.get(`/v1/accounts/${encodeURIComponent(this.#account)}/value?asset=${encodeURIComponent(this.#target)}`).catch(() => null);
+      this.#worth = answer?.document ?? this.#worth;
+      this.#draw();
+      await new Promise((resolve) => setTimeout(resolve, SHORTEST_INTERVAL_MS));
+    }
     this.#isLoading = false;
-    if (answer === null) return;
-    this.#tickers = answer.document.tickers;
-    this.render();
   }
 
   get #isEmpty() {
-    return this.#balances.all.length + this.#positions.all.length === 0;
+    return !this.#balances?.all.length && !this.#positions?.all.length;
   }
 
   #render() {
-    if (this.#balances === null) return;
-    if (this.#tickers === null) this.#loadPrices();
+    if (this.#balances === null || this.#positions === null) return;
     const { all, position, problem } = this.#balances;
     const empty = byId("balances-empty");
     empty.hidden = !this.#isEmpty;
     setText(empty, problem ?? (position === null ? "Loading …" : "This account has no money"));
-    // A position counts as what a settlement at the last price would pay. No asset has a space in its name.
-    const held = this.#positions.all.map((each) => ({ ...each, name: `${each.symbol} position`, instrument: this.#instruments.get(each.symbol) }));
-    const owned = [...all, ...held.map(({ name, instrument, value }) => ({ name, asset: instrument?.quoteAsset, balance: value }))];
-    const worth = this.#tickers === null || this.#isEmpty ? null : valueIn(this.#target, owned, this.#markets(), this.#assets);
-    const valueOf = (name) => (worth === null ? "–" : worth.values.has(name) ? this.#showValue(worth.values.get(name)) : "no price");
+    const worth = this.#worth?.account === this.#account && this.#worth.asset === this.#target && !this.#isEmpty ? this.#worth : null;
     byId("balance-rows").replaceChildren(
       ...all.map((balance) =>
         element(
@@ -77,15 +87,15 @@ export class BalancesView {
           {},
           element("td", {}, element("b", {}, balance.asset)),
           ...["balance", "held", "free"].map((name) => element("td", { class: "number" }, shorter(grouped(balance[name])))),
-          element("td", { class: "number" }, valueOf(balance.asset)),
+          element("td", { class: "number" }, showValue(worth?.balances[balance.asset])),
         ),
       ),
-      ...held.map(({ name, symbol, instrument, quantity }) =>
+      ...this.#positions.all.map(({ symbol, quantity }) =>
         element(
           "tr",
           {},
           element("td", {}, element("b", {}, symbol)),
-          ...[instrument?.showPosition(quantity) ?? grouped(quantity), "", "", valueOf(name)].map((text) => element("td", { class: "number" }, text)),
+          ...[this.#instruments.get(symbol)?.showPosition(quantity) ?? grouped(quantity), "", "", showValue(worth?.positions[symbol])].map((text) => element("td", { class: "number" }, text)),
         ),
       ),
     );
@@ -94,23 +104,17 @@ export class BalancesView {
       shown.hidden = worth === null;
       if (worth === null) continue;
       setText(shown.querySelector("dt"), totalLabel(worth.unpriced));
-      setText(shown.querySelector("dd"), `${this.#showValue(worth.total)} ${this.#target}`);
+      setText(shown.querySelector("dd"), `${showValue(worth.value)} ${this.#target}`);
     }
   }
+}
 
-  /** The markets with assets that have traded. */
-  #markets() {
-    return this.#tickers.flatMap(({ symbol, last_price: price }) => {
-      const { baseAsset: base = null, quoteAsset: quote } = this.#instruments.get(symbol) ?? {};
-      return base === null || price === undefined ? [] : [{ base, quote, price }];
-    });
-  }
-
-  #showValue(units) {
-    const decimals = this.#assets.get(this.#target);
-    const cut = Math.max(0, Math.min(decimals - 2, String(units).replace("-", "").length - VALUE_DIGITS));
-    return shorter(showUnits(units / 10n ** BigInt(cut), decimals - cut));
-  }
+/** `text` is null without a price, and undefined if the node has not valued this. */
+function showValue(text) {
+  if (text === undefined || text === null) return text === null ? "no price" : "–";
+  const decimals = text.split(".")[1]?.length ?? 0;
+  const digits = text.replace(/\D/g, "").replace(/^0+/, "").length;
+  return shorter(grouped(text.slice(0, text.length - Math.max(0, Math.min(decimals - 2, digits - VALUE_DIGITS)))));
 }
 
 function totalLabel(unpriced) {

@@ -1,0 +1,151 @@
+"""What an account is worth in one asset. The trading page and the ranking both show these figures.
+
+Amounts are in fine units. Sums are exact, and are rounded once, for the reader.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from fractions import Fraction
+from itertools import islice
+from math import lcm
+from typing import Final, NamedTuple
+
+from raftbook.engine.contracts import position_record
+from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.engine.state.order_book import OrderBook
+from raftbook.vocabulary.codes import ENDED
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import POWERS_OF_TEN, fine_units
+
+TRADES_OF_A_PRICE: Final = 100
+
+
+class Worth(NamedTuple):
+    """`value` is in units of the asset, rounded to the nearest. It leaves out what is in `unpriced`."""
+
+    value: int
+    unpriced: list[str]
+
+
+class Held(NamedTuple):
+    """What an account has: by asset, and by the symbol of a contract."""
+
+    balances: dict[str, int]
+    positions: dict[str, int]
+
+
+def held_by(exchange: Exchange, account: str, contracts: Iterable[str]) -> Held:
+    """Returns the balances of an account, and its open positions in these contracts."""
+    positions = {}
+    for symbol in contracts:
+        contract = exchange.books[symbol].listing.contract
+        if contract is not None and (position := contract.positions.get(account)) and position.quantity:
+            positions[symbol] = position.quantity
+    return Held({one.asset: fine_units(*one.balance) for one in exchange.balances(account)}, positions)
+
+
+def median_price(book: OrderBook) -> int | None:
+    """The median price of the latest trades, weighted by their quantities. None if there is no trade.
+
+    Trades of an account with itself do not count. If half of the quantity is on either side, the earlier price counts.
+    So a trade sets a price outside those of the others only if it is larger than all of them together.
+    """
+    quantities: Counter[int] = Counter()
+    newest_first = map(decode_trade, reversed(book.trades[-TRADES_KEPT:]))
+    counted = islice((one for one in newest_first if one.maker_account != one.taker_account), TRADES_OF_A_PRICE)
+    for trade in reversed(list(counted)):
+        quantities[trade.price] += trade.quantity
+    total, below, medians = quantities.total(), 0, []
+    for price, quantity in sorted(quantities.items()):
+        if 2 * below <= total <= 2 * (below + quantity):
+            medians.append(price)
+        below += quantity
+    return next((price for price in quantities if price in medians), None)
+
+
+class Medians:
+    """Remembers the `median_price` of each symbol until it trades again."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, tuple[list[bytes], int | None]] = {}
+
+    def is_known(self, book: OrderBook) -> bool:
+        return book.symbol in self._known and self._known[book.symbol][0] == book.trades[-1:]
+
+    def of(self, book: OrderBook) -> int | None:
+        if not self.is_known(book):
+            self._known[book.symbol] = book.trades[-1:], median_price(book)
+        return self._known[book.symbol][1]
+
+
+class Prices:
+    """The prices of all assets and contracts in one asset, as they are when this is made.
+
+    An asset gets its price through as few markets as possible. Among equals, the first market that has not ended
+    counts. `markets` has that market for each asset.
+    """
+
+    def __init__(self, exchange: Exchange, asset: str, median_of: Callable[[OrderBook], int | None]) -> None:
+        self.asset, self.decimals = asset, exchange.assets[asset].decimals
+        self.markets: dict[str, str] = {}
+        self._contracts = {
+            symbol: (book, median_of(book) if book.settlement_price is None else book.settlement_price)
+            for symbol, book in exchange.books.items()
+            if book.instrument.is_contract
+        }
+        rates: dict[str, list[tuple[str, Fraction, str]]] = defaultdict(list)
+        for book in sorted(exchange.books.values(), key=lambda book: book.phase == ENDED):
+            base, quote = book.instrument.base_asset, book.instrument.quote_asset
+            if base is not None and quote is not None and (median := median_of(book)) is not None:
+                rate = Fraction(median, POWERS_OF_TEN[book.instrument.price_decimals])
+                rates[quote].append((base, rate, book.symbol))
+                rates[base].append((quote, 1 / rate, book.symbol))
+        prices, reached = {asset: Fraction(1)}, [asset]
+        for known in reached:  # The loop also visits the assets that it appends.
+            for other, rate, symbol in rates[known]:
+                if other not in prices:
+                    prices[other], self.markets[other] = prices[known] * rate, symbol
+                    reached.append(other)
+        scale = lcm(*(price.denominator for price in prices.values()))
+        self._prices = {name: int(price * scale) for name, price in prices.items()}
+        self._unit = scale * fine_units(1, self.decimals)
+
+    def amounts(self, held: Held) -> Counter[str]:
+        """Returns the balances plus what a settlement of the positions would pay, by asset.
+
+        A contract that has no price counts as an asset without a price.
+        """
+        amounts = Counter(held.balances)
+        for symbol, quantity in held.positions.items():
+            book, price = self._contracts[symbol]
+            if price is None:
+                amounts[f"contract {symbol}"] = quantity
+            else:
+                payout = position_record(book, "", quantity, 0, price).value
+                amounts[str(book.instrument.quote_asset)] += fine_units(*payout)
+        return amounts
+
+    def worth(self, amounts: Mapping[str, int]) -> Worth:
+        total = sum(amount * self._prices.get(asset, 0) for asset, amount in amounts.items())
+        unpriced = sorted(asset for asset, amount in amounts.items() if amount and asset not in self._prices)
+        return Worth((2 * total + self._unit) // (2 * self._unit), unpriced)
+
+
+class AccountWorth(NamedTuple):
+    """The worth of an account, of each of its balances by asset, and of each of its open positions by symbol."""
+
+    total: Worth
+    balances: dict[str, Worth]
+    positions: dict[str, Worth]
+
+
+def account_worth(exchange: Exchange, account: str, prices: Prices) -> AccountWorth:
+    held = held_by(exchange, account, exchange.books)
+    return AccountWorth(
+        prices.worth(prices.amounts(held)),
+        {asset: prices.worth({asset: amount}) for asset, amount in held.balances.items()},
+        {symbol: prices.worth(prices.amounts(Held({}, {symbol: one}))) for symbol, one in held.positions.items()},
+    )
