@@ -11,7 +11,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-slow test-long lint types docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-system test-campaigns test-slow test-long lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	fix-failover mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
@@ -48,7 +48,19 @@ lint: .venv/ready
 
 types: .venv/ready
 	$(BIN)/mypy
-	$(BIN)/mypy tools/generate.py
+	$(BIN)/mypy tools/generate.py tools/pages/declarations.py
+
+# Lints the JavaScript of the pages, and checks its types. Needs Node.js and npm.
+PAGES_BIN := tools/pages/node_modules/.bin
+check-pages: .venv/ready tools/pages/node_modules/ready
+	$(PAGES_BIN)/biome lint --config-path tools/pages --error-on-warnings raftbook
+	$(BIN)/python -m tools.pages.declarations
+	$(PAGES_BIN)/tsc --project tools/pages
+
+tools/pages/node_modules/ready: tools/pages/package.json tools/pages/package-lock.json
+	@command -v npm >/dev/null || { echo 'This needs Node.js and npm (on Debian: apt-get install nodejs npm).' >&2; exit 1; }
+	cd tools/pages && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	@touch $@
 
 # Writes site/. Open site/index.html; it needs no server and no network.
 docs: .venv/ready
@@ -119,7 +131,7 @@ lock: .venv/ready
 	$(LOCK) pyproject.toml --output-file requirements-dev.lock --group dev --extra bench --extra parquet --constraint requirements.lock
 
 clean: interpreted
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
 
 # Created again whenever one of these files has changed. uv takes a tenth of pip's time. If uv cannot reach the package
 # index that pip is configured for, pip installs the packages.

@@ -209,6 +209,31 @@ async def test_a_market_order_estimates_its_total_and_leaves_the_next_limit_orde
     await expect(page.locator("#ticket-time-in-force")).to_have_value("gtc")
 
 
+async def test_the_panels_bear_what_the_page_has_not_loaded_or_no_longer_has(pages: Pages):
+    page = await pages.open("n1", account="early")
+    code = """async () => {
+      const files = ["commands", "order_entry", "own_orders", "own_orders_view"];
+      const { Commands, Ticket, OwnOrders, OwnOrdersView } =
+        Object.assign({}, ...await Promise.all(files.map((name) => import(`/assets/trading/${name}.js`))));
+      new Ticket(() => {});  // It has no market yet.
+      document.querySelector("[data-step]").click();
+
+      const order = {order_id: 7, symbol: "NEW", side: "buy", status: "open", order_type: "limit", time_in_force: "gtc",
+        price: "1", quantity: "2", filled_quantity: "0"};
+      const isChanged = await new Commands().replace(order, {price: "1", quantity: "3"}, undefined);
+
+      const [own, canceled] = [new OwnOrders("early", {}), []];
+      own.apply({type: "snapshot", sequence: 1, orders: [order]});
+      new OwnOrdersView({cancel: (each) => canceled.push(each.order_id)}, () => undefined).show(own);
+      await new Promise(requestAnimationFrame);
+      own.orders.clear();  // It has ended, and its row is there until the next frame.
+      document.querySelector("[aria-label='Cancel order 7']").click();
+      return [isChanged, canceled];
+    }"""
+    assert await page.evaluate(code) == [False, [7]]
+    await expect(page.locator("#toasts")).to_contain_text("The page has not loaded NEW yet")
+
+
 async def test_a_halted_market_takes_no_orders(pages: Pages, http, cluster):
     page = await pages.open("n1", account="waiter", symbol="WIDGET")
     await http.patch(f"{cluster.url('n2')}/v1/instruments/WIDGET", json={"status": "halted"})

@@ -100,10 +100,11 @@ def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Ro
 
 @cache
 def load_assets(folder: str = "web") -> Mapping[str, Asset]:
-    """Every file in `folder`, by its path in the folder."""
+    """Every file in `folder`, by its path in the folder. Declarations of types are left out."""
     root = Path(__file__).parent / folder
     files = {file.relative_to(root).as_posix(): file for file in root.rglob("*") if file.is_file()}
-    return {name: Asset(name, file.read_bytes()) for name, file in files.items() if not file.name.startswith(".")}
+    served = {name: file for name, file in files.items() if not file.name.startswith(".") and file.suffix != ".ts"}
+    return {name: Asset(name, file.read_bytes()) for name, file in served.items()}
 
 
 def content_security_policy(api_addresses: Sequence[str], *, secure: bool) -> str:

@@ -11,8 +11,9 @@ import { Commands } from "./trading/commands.js";
 import { isConfirmed } from "./frame/confirmation.js";
 import { DepthChart } from "./charts/depth_chart.js";
 import { clusterClock } from "./basics/cluster_clock.js";
-import { byId, element, everyFrame, setText } from "./basics/dom.js";
-import { formatUnits, grouped, parseUnits } from "./basics/format.js";
+import { known } from "./basics/checks.js";
+import { allOf, byId, element, everyFrame, setText } from "./basics/dom.js";
+import { formatUnits, grouped, unitsOf } from "./basics/format.js";
 import { Balances, Costs, Positions } from "./trading/funds.js";
 import { Instrument } from "./market/instrument.js";
 import { showConfirmed } from "./frame/instance.js";
@@ -52,23 +53,34 @@ const linkedAccount = takeLink(credentials);
 const api = new Api(nodes, credentials);
 const stream = new Stream(nodes, credentials, api, useAccountsOfKey);
 
+/** @type {Map<string, Instrument>} */
 const instruments = new Map();
-/** The decimals of each asset. */
+/** The decimals of each asset. @type {Map<string, number>} */
 const assets = new Map();
-/** What the account pays in each instrument that has fees. */
+/** What the account pays in each instrument that has fees. @type {Map<string, V1.AccountFees>} */
 let fees = new Map();
+/** @type {Instrument | null} */
 let instrument = null;
-let account = null;
+let account = "";
+/** @type {LocalBook | null} */
 let book = null;
+/** @type {TradeTape | null} */
 let tape = null;
+/** @type {{instrument: Instrument, history: CandleHistory} | null} */
 let day = null;
+/** @type {OwnOrders | null} */
 let own = null;
+/** @type {Feed | null} */
 let bookFeed = null;
+/** @type {Feed | null} */
 let tradesFeed = null;
+/** @type {Feed | null} */
 let ordersFeed = null;
-let balances = null;
+let balances = new Balances();
+/** @type {Feed | null} */
 let balancesFeed = null;
-let positions = null;
+let positions = new Positions();
+/** @type {Feed | null} */
 let positionsFeed = null;
 
 const topBar = new TopBar();
@@ -80,8 +92,11 @@ const ladder = new Ladder((picked) => {
   ticket.take(picked);
   startedTabs.show("trade");
 });
+/** @type {Ticket} */
 const ticket = new Ticket((command, exits) => commands.enter(command, exits));
+/** @param {string} symbol */
 const instrumentOf = (symbol) => instruments.get(symbol);
+/** @type {Commands} */
 const commands = new Commands(stream, () => account, instrumentOf, (kind, title, text) => ticket.report(kind, title, text));
 const ordersView = new OwnOrdersView(
   {
@@ -107,8 +122,8 @@ async function loadInstruments() {
     document.push(...(await api.get("/v1/instruments?all=true")).document.filter(({ symbol }) => symbol === asked));
   }
   for (const each of document) {
-    if (instruments.has(each.symbol)) instruments.get(each.symbol).update(each);
-    else instruments.set(each.symbol, new Instrument(each));
+    if (!instruments.has(each.symbol)) instruments.set(each.symbol, new Instrument(each));
+    instruments.get(each.symbol)?.update(each);
   }
   if (instruments.size === 0) {
     marketList.show(null);
@@ -123,7 +138,10 @@ async function loadInstruments() {
   if (document.some((each) => each.quote_asset !== undefined)) await loadAssets();
 }
 
-/** The assets, and what the account pays. */
+/**
+ * The assets, and what the account pays.
+ * @returns {Promise<void>}
+ */
 async function loadAssets() {
   const asked = account;
   const [{ document: listed }, { document: own }] = await Promise.all([
@@ -137,18 +155,31 @@ async function loadAssets() {
   showFunds();
 }
 
-/** A key that is not for the account may still show the market. */
+/**
+ * A key that is not for the account may still show the market.
+ * @param {unknown} error
+ */
 function withoutFees(error) {
-  if (error.code !== "forbidden") throw error;
+  if (!(error instanceof Refused) || error.code !== "forbidden") throw error;
   return { document: { fees: [] } };
 }
 
 function showFunds() {
   if (instrument === null) return;
   balancesView.showValuesFor(instrument);
-  const [base, quote] = [instrument.baseAsset, instrument.quoteAsset].map((name) => ({ name, decimals: assets.get(name) }));
+  const [base, quote] = [instrument.baseAsset, instrument.quoteAsset].map(assetOf);
+  const hasAssets = quote !== null && (base !== null || instrument.isContract);
   const own = fees.get(instrument.symbol);
-  ticket.showFunds(balances, positions, own === undefined ? null : new Costs(instrument, base, quote, own));
+  ticket.showFunds(balances, positions, own === undefined || !hasAssets ? null : new Costs(instrument, base, quote, own));
+}
+
+/**
+ * Null if the page does not know the asset yet.
+ * @param {string | null} name
+ */
+function assetOf(name) {
+  const decimals = assets.get(name ?? "");
+  return name === null || decimals === undefined ? null : { name, decimals };
 }
 
 async function keepInstruments() {
@@ -163,6 +194,7 @@ async function keepInstruments() {
   }
 }
 
+/** @param {Instrument} chosen */
 function showInstrument(chosen) {
   instrument = chosen;
   marketList.show(chosen);
@@ -170,8 +202,9 @@ function showInstrument(chosen) {
   history.replaceState(null, "", `#${encodeURIComponent(chosen.symbol)}`);
   if (bookFeed !== null) stream.unsubscribe(bookFeed);
   if (tradesFeed !== null) stream.unsubscribe(tradesFeed);
-  followBook();
-  followTrades();
+  book = new LocalBook(chosen);
+  followBook(chosen, book);
+  followTrades(chosen);
   topBar.showStatus(chosen.status);
   showFunds();
   ticket.show(chosen, book);
@@ -181,7 +214,7 @@ function showInstrument(chosen) {
 }
 
 function aboutChanged() {
-  if (instrument !== null) showAbout(instrument, book, positions);
+  if (instrument !== null && book !== null) showAbout(instrument, book, positions);
 }
 
 /** Counts down to the next step of the schedule, and then asks for the one after it. */
@@ -192,16 +225,19 @@ function countDown() {
   loadInstruments().catch(showProblem);
 }
 
-/** Labels name their unit: Price (USDT). */
+/**
+ * Labels name their unit: Price (USDT).
+ * @param {Instrument} instrument
+ */
 function showAssetNames({ baseAsset, quoteAsset }) {
-  for (const label of document.querySelectorAll("[data-unit]")) {
+  for (const label of allOf("[data-unit]")) {
     const asset = label.dataset.unit === "base" ? baseAsset : quoteAsset;
     setText(label, asset === null ? "" : ` (${asset})`);
   }
 }
 
-function followBook() {
-  book = new LocalBook(instrument);
+/** @param {Instrument} instrument @param {LocalBook} book */
+function followBook(instrument, book) {
   ladder.show(book, instrument);
   depthChart.show(book, instrument);
   const { symbol } = instrument;
@@ -209,6 +245,7 @@ function followBook() {
 }
 
 function bookChanged() {
+  if (instrument === null || book === null) return;
   ladder.render();
   depthChart.render();
   const price = book.asks.best ?? book.bids.best ?? book.lastPrice;
@@ -223,8 +260,9 @@ function bookChanged() {
   showBanner("auction", auctionText(instrument, book));
 }
 
-function followTrades() {
-  const followed = instrument;
+/** @param {Instrument} followed */
+function followTrades(followed) {
+  /** @type {number | null} */
   let previous = null;
   day = null;
   const candlesShown = chart.show(followed);
@@ -238,8 +276,8 @@ function followTrades() {
   topBar.showDay(followed, null);
   const showQuote = everyFrame(() => {
     if (followedTape !== tape) return;
-    const { trades } = tape;
-    const direction = trades.length < 2 ? 0 : Number(trades.at(-1).price - trades.at(-2).price > 0n) - Number(trades.at(-1).price < trades.at(-2).price);
+    const [before, last] = tape.trades.slice(-2);
+    const direction = last === undefined ? 0 : Number(last.price > before.price) - Number(last.price < before.price);
     if (day?.instrument === followed) topBar.showDay(followed, day.history.last);
     if (tape.last !== null) {
       topBar.showTrade(tape.last.price, direction);
@@ -265,11 +303,14 @@ function followTrades() {
   );
 }
 
-/** Loads the candle of the day, which the trades then continue. */
+/**
+ * Loads the candle of the day, which the trades then continue.
+ * @param {Instrument} followed
+ */
 async function loadDay(followed) {
   try {
     const { document, logIndex } = await api.get(`/v1/candles/${encodeURIComponent(followed.symbol)}?interval=1d&limit=1`);
-    if (instrument === followed) day = { instrument: followed, history: new CandleHistory(followed, "1d", document.candles ?? document, logIndex) };
+    if (instrument === followed) day = { instrument: followed, history: new CandleHistory(followed, "1d", document.candles, logIndex) };
   } catch (error) {
     showProblem(error);
   }
@@ -277,6 +318,7 @@ async function loadDay(followed) {
 
 // --- Own orders --------------------------------------------------------------------------------------------------------
 
+/** @param {string} chosen */
 function showAccount(chosen) {
   if (!ACCOUNT.test(chosen)) {
     toast("bad", "Not an account name", "Use up to 36 letters, digits and . _ : - without spaces.");
@@ -291,6 +333,7 @@ function showAccount(chosen) {
   own = new OwnOrders(chosen, { addDecimals, onFill: tellFill, onEnd: tellEnd });
   ordersView.show(own);
   const shown = own;
+  /** @param {FeedMessage} message */
   const changed = (message) => {
     if (message.type === "snapshot") loadFills(shown, chosen); // There may have been some while nobody followed.
     ordersChanged();
@@ -304,7 +347,10 @@ function showAccount(chosen) {
   if (assets.size > 0) loadAssets().catch(showProblem);
 }
 
-/** What traded before the page followed the orders. */
+/**
+ * What traded before the page followed the orders.
+ * @param {OwnOrders} shown @param {string} of
+ */
 async function loadFills(shown, of) {
   const answer = await api.get(`/v1/fills?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}`).catch(showProblem);
   if (answer === undefined) return;
@@ -318,6 +364,7 @@ async function loadEnded() {
   if (answer !== undefined && asked === account) ordersView.showEnded(answer.document);
 }
 
+/** @param {string} chosen */
 function followBalances(chosen) {
   if (balancesFeed !== null) stream.unsubscribe(balancesFeed);
   balances = new Balances();
@@ -355,7 +402,10 @@ function followPositions() {
   });
 }
 
-/** A key is for certain accounts, `*` for all. Shows the first of them if the present one is not among them. */
+/**
+ * A key is for certain accounts, `*` for all. Shows the first of them if the present one is not among them.
+ * @param {string[]} accounts
+ */
 function useAccountsOfKey(accounts) {
   if (accounts.includes("*") || accounts.length === 0) return;
   offerAccounts(accounts);
@@ -365,21 +415,24 @@ function useAccountsOfKey(accounts) {
 function ordersChanged() {
   ordersView.render();
   if (own === null || instrument === null) return;
+  /** @type {Record<Side, Map<bigint, bigint>>} */
   const quantities = { buy: new Map(), sell: new Map() };
   for (const order of own.restingIn(instrument.symbol)) {
-    const price = instrument.parsePrice(order.price);
-    const leaves = parseUnits(order.leaves_quantity, instrument.quantityDecimals);
+    const price = instrument.priceOf(known(order.price));
+    const leaves = unitsOf(order.leaves_quantity, instrument.quantityDecimals);
     const side = quantities[order.side];
     side.set(price, (side.get(price) ?? 0n) + leaves);
   }
   ladder.showOwn(quantities);
 }
 
+/** @param {string} symbol @param {string} one @param {string} other @param {bigint} sign */
 function addDecimals(symbol, one, other, sign) {
   const decimals = instruments.get(symbol)?.quantityDecimals ?? (one.split(".")[1] ?? "").length;
-  return formatUnits(parseUnits(one, decimals) + sign * parseUnits(other, decimals), decimals);
+  return formatUnits(unitsOf(one, decimals) + sign * unitsOf(other, decimals), decimals);
 }
 
+/** @param {Fill} fill */
 function tellFill(fill) {
   if (fill.atEntry) return;
   const verb = fill.side === "buy" ? "Bought" : "Sold";
@@ -388,10 +441,12 @@ function tellFill(fill) {
   toast("good", `${verb} ${grouped(fill.quantity)} ${traded?.goods ?? fill.symbol}`, `at ${traded?.withQuote(price) ?? price}${asNo(fill.side, fill.price, traded)}`);
 }
 
+/** @param {OrderEvent} order */
 function tellEnd(order) {
-  if (order.reason === "requested" || order.reason === "mass_cancel" || order.reason === "ioc" || order.reason === "fok") return;
+  const reason = "reason" in order ? order.reason : undefined;
+  if (reason === "requested" || reason === "mass_cancel" || reason === "ioc" || reason === "fok") return;
   const verb = order.status === "expired" ? "Expired" : "Canceled";
-  toast("wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, inWords(order.reason));
+  toast("wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, inWords(reason));
 }
 
 async function confirmCancelAll() {
@@ -401,12 +456,14 @@ async function confirmCancelAll() {
   if (await isConfirmed({ title: "Cancel all open orders?", text, yes: "Cancel all", no: "Keep them" })) commands.cancelAll(null);
 }
 
+/** @param {string} name */
 function rememberAccount(name) {
   const known = [name, ...recentAccounts().filter((other) => other !== name)].slice(0, ACCOUNTS_KEPT);
   localStorage.setItem("raftbook.accounts", known.join(" "));
   offerAccounts(known);
 }
 
+/** @param {string[]} names */
 function offerAccounts(names) {
   byId("accounts").replaceChildren(...names.map((each) => element("option", { value: each })));
 }
@@ -417,9 +474,13 @@ function recentAccounts() {
 
 // --- Banner and connection ---------------------------------------------------------------------------------------------
 
+/** @type {Record<"connection" | "setup" | "auction", string | null>} */
 const banners = { connection: null, setup: null, auction: null };
 
-/** Shows the first banner that has a text. */
+/**
+ * Shows the first banner that has a text.
+ * @param {keyof typeof banners} kind @param {string | null} text
+ */
 function showBanner(kind, text) {
   banners[kind] = text;
   const [shown] = Object.entries(banners).filter(([, each]) => each !== null);
@@ -427,9 +488,10 @@ function showBanner(kind, text) {
   banner.hidden = shown === undefined;
   if (shown === undefined) return;
   banner.dataset.kind = shown[0];
-  setText(banner, shown[1]);
+  setText(banner, shown[1] ?? "");
 }
 
+/** @type {{node: ClusterNode | null, reason: string | null, at: number} | null} */
 let away = null;
 
 stream.state.subscribe((state) => {
@@ -438,18 +500,20 @@ stream.state.subscribe((state) => {
     away = { node: state.previous, reason: state.reason, at: performance.now() };
   } else if (state.phase === "live" && state.latencyMs !== null && state.staleSince === null && away !== null) {
     const seconds = ((performance.now() - away.at) / 1_000).toFixed(1);
-    const where = away.node === state.node ? `Back at ${nameOf(state.node)}` : `Moved to ${nameOf(state.node)}`;
-    toast("plain", where, away.reason === null ? "" : `${nameOf(away.node)} ${away.reason}. The page was offline for ${seconds} s and missed nothing.`);
+    const where = away.node === state.node ? `Back at ${nameOf(known(state.node))}` : `Moved to ${nameOf(known(state.node))}`;
+    toast("plain", where, away.reason === null ? "" : `${nameOf(known(away.node))} ${away.reason}. The page was offline for ${seconds} s and missed nothing.`);
     away = null;
   } else if (state.phase === "locked") {
     openKeyDialog(keyProblem(state.reason, credentials.key));
   }
 });
 
+/** @param {string} feed @returns {Feed["failed"]} */
 function tellFailure(feed) {
   return (code, detail) => toast("bad", `${feed} not available`, inWords(code, detail));
 }
 
+/** @param {unknown} error */
 function showProblem(error) {
   if (!(error instanceof Refused) || (error.status !== 401 && error.status !== 403)) return;
   // A late refusal of an earlier key says nothing about this one.
@@ -470,8 +534,8 @@ const toggleTheme = startTheme(() => {
   depthChart.recolour();
 });
 
-byId("account").addEventListener("change", ({ target }) => showAccount(target.value.trim()));
-byId("account").addEventListener("keydown", (event) => event.key === "Enter" && event.target.blur());
+byId("account").addEventListener("change", () => showAccount(byId("account").value.trim()));
+byId("account").addEventListener("keydown", (event) => event.key === "Enter" && byId("account").blur());
 byId("connection").addEventListener("click", () => {
   if (document.body.hasAttribute("data-single-node")) return;
   startedTabs.show("cluster");
@@ -493,6 +557,7 @@ startShortcuts({
   help: () => byId("help-dialog").showModal(),
 });
 
+/** @param {Side} side */
 function toTicket(side) {
   startedTabs.show("trade");
   ticket.side(side);
@@ -505,14 +570,17 @@ const clusterView = new ClusterView(api, nodes, stream, (cluster, error) => {
   else showSingleNode(cluster.nodes.length === 1);
 });
 
-/** One node has nothing to compare. A badge takes the place of the cluster's panel. */
+/**
+ * One node has nothing to compare. A badge takes the place of the cluster's panel.
+ * @param {boolean} isSingle
+ */
 function showSingleNode(isSingle) {
   document.body.toggleAttribute("data-single-node", isSingle);
   byId("single-node").hidden = !isSingle;
   if (isSingle && document.body.dataset.tab === "cluster") startedTabs.show("chart");
 }
 
-showAccount(ACCOUNT.test(linkedAccount ?? "") ? linkedAccount : (recentAccounts()[0] ?? "default"));
+showAccount(linkedAccount !== null && ACCOUNT.test(linkedAccount) ? linkedAccount : (recentAccounts()[0] ?? "default"));
 stream.start();
 clusterView.start();
 keepInstruments();

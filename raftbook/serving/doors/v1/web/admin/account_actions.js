@@ -1,14 +1,18 @@
 // What the operator does to an account: money, credit, blocking, orders and keys.
 
-import { ask, assetOptions, handOver } from "./forms.js";
+import { ask, assetOptions, handOver, inputOf } from "./forms.js";
 
+/** @param {Venue} venue @param {string | undefined} value */
 async function assetField(venue, value) {
   const options = await assetOptions(venue);
   if (Object.keys(options).length === 0) throw new Error("there are no assets yet; add one under Money");
   return { name: "asset", label: "Asset", options, value };
 }
 
-/** `op` is deposit or withdraw. Every attempt from one form has the same reference, so the exchange executes it once. */
+/**
+ * `op` is deposit or withdraw. Every attempt from one form has the same reference, so the exchange executes it once.
+ * @param {Venue} venue @param {"deposit" | "withdraw"} op @param {string} [account] @param {string} [asset]
+ */
 export async function transfer(venue, op, account, asset) {
   const verb = op === "deposit" ? "Deposit" : "Withdraw";
   let reference = newReference();
@@ -24,14 +28,20 @@ export async function transfer(venue, op, account, asset) {
     yes: verb,
     commands: (values) => [{ op, ...values }],
     // The exchange also remembers a refusal by its reference, so a corrected transfer needs a new one.
-    refused: (inputs) => {
-      if (inputs.reference.value === reference) inputs.reference.value = reference = newReference();
+    refused: (form) => {
+      const input = inputOf(form, "reference");
+      if (input.value !== reference) return;
+      reference = newReference();
+      input.value = reference;
     },
     done: (values) => `${values.amount} ${values.asset} ${op === "deposit" ? "deposited for" : "withdrawn from"} ${values.account}`,
   });
 }
 
-/** `balance` is the one whose credit changes, if the account has it already. */
+/**
+ * `balance` is the one whose credit changes, if the account has it already.
+ * @param {Venue} venue @param {string} account @param {Partial<V1.Balance>} [balance]
+ */
 export async function changeCredit(venue, account, balance = {}) {
   await ask(venue, {
     title: `Credit of ${account}`,
@@ -43,6 +53,7 @@ export async function changeCredit(venue, account, balance = {}) {
   });
 }
 
+/** @param {Venue} venue @param {string} account */
 export function block(venue, account) {
   return ask(venue, {
     title: `Block ${account}?`,
@@ -54,10 +65,12 @@ export function block(venue, account) {
   });
 }
 
+/** @param {Venue} venue @param {string} account */
 export function unblock(venue, account) {
   return venue.run([{ op: "set_account_status", account, status: "active" }], `${account} can trade again`);
 }
 
+/** @param {Venue} venue @param {string} account */
 export function cancelAll(venue, account) {
   return ask(venue, {
     title: `Cancel all orders of ${account}?`,
@@ -69,7 +82,10 @@ export function cancelAll(venue, account) {
   });
 }
 
-/** The browser makes the secret. The exchange gets only the public key. */
+/**
+ * The browser makes the secret. The exchange gets only the public key.
+ * @param {Venue} venue @param {string} account
+ */
 export async function createKey(venue, account) {
   const { privateKey } = await crypto.subtle.generateKey("Ed25519", true, ["sign"]);
   const { d: secret, x: publicKey } = await crypto.subtle.exportKey("jwk", privateKey);
@@ -87,6 +103,7 @@ export async function createKey(venue, account) {
   if (values !== null) handOver(`The key for ${account}`, "Copy it now. Nobody can show it again.", `rb_${values.role}_${keyId}_${secret}`);
 }
 
+/** @param {Venue} venue @param {V1.ApiKey} apiKey */
 export function revokeKey(venue, { key_id: keyId, name, accounts }) {
   return ask(venue, {
     title: `Revoke the key ${name}?`,
@@ -102,6 +119,7 @@ function newReference() {
   return `page-${randomHex(10)}`;
 }
 
+/** @param {number} bytes */
 function randomHex(bytes) {
   return [...crypto.getRandomValues(new Uint8Array(bytes))].map((each) => each.toString(16).padStart(2, "0")).join("");
 }

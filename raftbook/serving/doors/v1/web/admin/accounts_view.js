@@ -10,12 +10,16 @@ import { shorter } from "../trading/funds.js";
 const PAGE = 100;
 const MOST_NAMED = 3;
 
+/** @param {Venue} venue @param {string | null} account @returns {View} */
 export function accountsView(venue, account) {
   return account === null ? allAccounts(venue) : oneAccount(venue, account);
 }
 
+/** @param {Venue} venue */
 function allAccounts(venue) {
+  /** @type {string | null} */
   let next = null;
+  /** @type {Table<V1.AccountSummary>} */
   const table = new Table({
     columns: [
       { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, element("b", {}, account)) },
@@ -38,7 +42,7 @@ function allAccounts(venue) {
   const from = element("input", { type: "search", placeholder: "Go to a name", "aria-label": "Show accounts from this name on", maxlength: 36 });
   from.addEventListener("input", venue.refresh);
   const further = button("Next page", () => {
-    from.value = next;
+    from.value = next ?? "";
     venue.refresh();
   });
 
@@ -53,25 +57,34 @@ function allAccounts(venue) {
   return { panels: [panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
 }
 
+/** @param {string[]} texts */
 function some(texts) {
   const more = texts.length > MOST_NAMED ? [`${texts.length - MOST_NAMED} more`] : [];
   return [...texts.slice(0, MOST_NAMED), ...more].join(" · ") || "–";
 }
 
+/** @param {Venue} venue @param {string} account */
 function oneAccount(venue, account) {
+  /**
+   * @template {string} Name
+   * @param {string} title @param {Name} name @returns {Column<Record<Name, string>>}
+   */
   const text = (title, name) => ({ title, cell: (item) => item[name] });
   const state = facts();
+  /** @type {Table<V1.Balance>} */
   const balances = new Table({
     columns: [text("Asset", "asset"), amounts("Balance", "balance"), amounts("In orders", "held"), amounts("Credit", "credit_limit"), amounts("Free", "free")],
     key: ({ asset }) => asset,
     actions: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
     empty: "No money.",
   });
+  /** @type {Table<V1.Position>} */
   const positions = new Table({
     columns: [text("Contract", "symbol"), ...POSITION_COLUMNS],
     key: ({ symbol }) => symbol,
     empty: "No positions.",
   });
+  /** @type {Table<V1.Order>} */
   const orders = new Table({
     columns: [
       text("Instrument", "symbol"),
@@ -82,6 +95,7 @@ function oneAccount(venue, account) {
     key: (order) => order.order_id,
     empty: "No open orders.",
   });
+  /** @type {Table<V1.ApiKey>} */
   const keys = new Table({
     columns: [text("Name", "name"), text("Id", "key_id"), text("Role", "role"), { title: "Accounts", cell: (key) => some(key.accounts) }],
     key: (key) => key.key_id,
@@ -93,8 +107,13 @@ function oneAccount(venue, account) {
 
   async function refresh() {
     const name = encodeURIComponent(account);
-    const targets = [`/v1/accounts/${name}`, ...["balances", "positions", "orders"].map((what) => `/v1/${what}?account=${name}`), "/v1/keys"];
-    const [{ status, warning }, money, held, open, allKeys] = await Promise.all(targets.map((target) => venue.read(target)));
+    const [{ status, warning }, money, held, open, allKeys] = await Promise.all([
+      venue.read(`/v1/accounts/${name}`),
+      venue.read(`/v1/balances?account=${name}`),
+      venue.read(`/v1/positions?account=${name}`),
+      venue.read(`/v1/orders?account=${name}`),
+      venue.read("/v1/keys"),
+    ]);
     state.show({ Status: status === "blocked" ? "Blocked" : "Active", ...(warning !== undefined && { Warning: warning }) });
     blocking.hidden = status === "blocked";
     unblocking.hidden = !blocking.hidden;

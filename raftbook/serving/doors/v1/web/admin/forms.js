@@ -9,11 +9,24 @@ import { readNumber } from "../basics/typed_numbers.js";
 export class WrongInput extends Error {}
 
 /**
- * `fields` are as for `fieldOf`. `commands(values)` makes the commands or raises WrongInput; an empty field has no value. `yes` is
- * the text of the button, and `done(values)` that of the notice afterwards. With `typed`, the operator must type that symbol.
- * If `warning(commands)` resolves to a text, the form shows it, and sends only when the operator presses the button again.
- * `refused(inputs)` is called when it is certain that no attempt was executed.
- * Resolves to the values when all commands were accepted, and to null if the operator gives up.
+ * @template {Values} Typed
+ * @typedef {object} Question
+ * @property {string} title
+ * @property {string} [text]
+ * @property {Field[]} [fields]
+ * @property {string | null} [typed] A symbol that the operator must type.
+ * @property {boolean} [isDangerous]
+ * @property {string} yes The text of the button.
+ * @property {(values: Typed) => Command[]} commands Makes the commands, or raises WrongInput.
+ * @property {(values: Typed) => string} done The text of the notice afterwards.
+ * @property {(commands: Command[]) => Promise<string | null> | null} [warning] After a text, the operator must press the button again.
+ * @property {(form: HTMLFormElement) => void} [refused] Is called when it is certain that no attempt was executed.
+ */
+
+/**
+ * Shows a form. Resolves to its values when all commands were accepted, and to null if the operator gives up.
+ * @template {Values} Typed
+ * @param {Venue} venue @param {Question<Typed>} question @returns {Promise<Typed | null>}
  */
 export function ask(venue, { title, text = "", fields = [], typed = null, isDangerous = typed !== null, yes, commands, done, warning = () => null, refused = () => {} }) {
   const all = typed === null ? fields : [...fields, { name: "typed", label: `Type ${typed} to confirm`, isWide: true }];
@@ -21,27 +34,30 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
   const send = element("button", { type: "submit", class: isDangerous ? "danger" : "primary", disabled: typed !== null }, yes);
   const close = element("button", { type: "button", class: "quiet" }, "Close");
   const inputs = element("div", { class: "fields" }, ...all.map(fieldOf));
-  const dialog = openDialog(title, element("p", {}, text), inputs, report, buttonRow(close, send));
-  const form = dialog.firstElementChild;
+  const { dialog, form } = openDialog(title, element("p", {}, text), inputs, report, buttonRow(close, send));
   let isSending = false;
   let wasInDoubt = false;
+  /** @type {Typed | null} */
   let accepted = null;
+  /** @type {string | null} */
   let shownWarning = null;
 
+  /** @param {NoticeKind} kind @param {string} heading @param {string} words */
   const tell = (kind, heading, words) => {
     report.dataset.kind = kind;
     report.replaceChildren(element("b", {}, heading), words);
   };
   const offer = () => {
-    send.disabled = isSending || (typed !== null && form.elements.typed.value.trim() !== typed);
+    send.disabled = isSending || (typed !== null && inputOf(form, "typed").value.trim() !== typed);
   };
+  /** @param {string | null} words */
   const showWarning = (words) => {
     if (words !== shownWarning) tell("wait", words === null ? "" : "Not sent yet", words ?? "");
     shownWarning = words;
     send.textContent = words === null ? yes : `${yes} anyway`;
   };
   const submit = async () => {
-    const values = valuesOf(form, fields);
+    const values = /** @type {Typed} */ (valuesOf(form, fields));
     const list = commands(values);
     const warned = await warning(list);
     if (!dialog.open) return;
@@ -60,7 +76,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
       tell("wait", "Outcome unknown", `The earlier attempt may have been executed. This one was not: ${words}`);
     } else {
       tell(kind, heading, words);
-      if (!isInDoubt) refused(form.elements);
+      if (!isInDoubt) refused(form);
     }
     wasInDoubt ||= isInDoubt;
   };
@@ -89,62 +105,81 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(accepted)));
 }
 
-/** Shows a text to copy. */
+/** @param {HTMLFormElement} form @param {string} name */
+export function inputOf(form, name) {
+  return /** @type {HTMLInputElement} */ (form.elements.namedItem(name));
+}
+
+/**
+ * Shows a text to copy.
+ * @param {string} title @param {string} text @param {string} secret
+ */
 export function handOver(title, text, secret) {
   const field = element("textarea", { readonly: true, rows: 2, "aria-label": title }, secret);
   openDialog(title, element("p", {}, text), field, buttonRow(element("button", { class: "primary" }, "Close")));
   field.select();
 }
 
+/** @param {string} title @param {...Child} content */
 function openDialog(title, ...content) {
   const form = element("form", { method: "dialog", autocomplete: "off" }, element("h2", {}, title), ...content);
   const dialog = document.body.appendChild(element("dialog", { class: "asking", "aria-label": title }, form));
   dialog.addEventListener("close", () => dialog.remove());
   dialog.showModal();
-  return dialog;
+  return { dialog, form };
 }
 
+/** @param {...Child} buttons */
 function buttonRow(...buttons) {
   return element("div", { class: "dialog-buttons" }, element("span", { class: "grow" }), ...buttons);
 }
 
 /**
- * A field is a line of text, unless it has `options` (one of them), `choices` (several of them) or `rows` (several lines).
- * Options and choices are texts by value. With `isDecimal`, the text is a number as people type it. Other properties are attributes of the input.
+ * The input of a field, with its label. Properties that are not named here are attributes of the input.
+ * @param {Field} field
  */
 function fieldOf({ label, hint, value, options, choices, isWide = false, isDecimal: _, ...attributes }) {
   const title = element("span", {}, label, ...(hint === undefined ? [] : [element("small", {}, hint)]));
   const style = isWide ? "entry wide" : "entry";
   if (choices !== undefined) {
+    /** @param {[string, string]} choice */
     const box = ([each, text]) =>
-      element("label", { class: "check" }, element("input", { ...attributes, type: "checkbox", value: each, checked: value.includes(each) }), text);
+      element("label", { class: "check" }, element("input", { ...attributes, type: "checkbox", value: each, checked: Array.isArray(value) && value.includes(each) }), text);
     return element("div", { class: style, role: "group", "aria-label": label }, title, element("div", { class: "choices" }, ...Object.entries(choices).map(box)));
   }
   const tag = options !== undefined ? "select" : attributes.rows !== undefined ? "textarea" : "input";
   const offered = Object.entries(options ?? {}).map(([each, text]) => element("option", { value: each }, text));
   const input = element(tag, { ...attributes, spellcheck: "false", autocapitalize: "off" }, ...offered);
-  if (value !== undefined) input.value = value;
+  if (value !== undefined) input.value = String(value);
   return element("label", { class: style }, title, input);
 }
 
+/** @param {HTMLFormElement} form @param {Field[]} fields @returns {Values} */
 function valuesOf(form, fields) {
   const data = new FormData(form);
+  /** @param {Field} field */
   const read = ({ name, choices, type, isDecimal }) => {
-    if (choices !== undefined) return data.getAll(name);
-    const text = data.get(name).trim();
+    if (choices !== undefined) return data.getAll(name).map(String);
+    const text = String(data.get(name)).trim();
     return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(text) : text;
   };
   return Object.fromEntries(fields.map((field) => [field.name, read(field)]));
 }
 
-/** A typed number as the node reads it. Any other text stays, so that the node refuses it and says why. Raises WrongInput. */
+/**
+ * A typed number as the node reads it. Any other text stays, so that the node refuses it and says why. Raises WrongInput.
+ * @param {string} text
+ */
 export function plainNumber(text) {
   const { number, units, doubt } = readNumber(text);
   if (doubt !== null) throw new WrongInput(`${text} can mean two numbers. Write ${doubt.join(" or ")}.`);
   return number === null || units.length > 0 ? text : number;
 }
 
-/** The `options` of a field for an asset. */
+/**
+ * The `options` of a field for an asset.
+ * @param {Venue} venue
+ */
 export async function assetOptions(venue) {
   return Object.fromEntries((await venue.read("/v1/assets")).map(({ asset }) => [asset, asset]));
 }

@@ -7,10 +7,12 @@ import { STATUS_WORDS } from "../basics/reasons.js";
 import { Instrument } from "../market/instrument.js";
 
 const OPEN_STATUSES = { trading: "Trading", auction: "Auction", closed: "Closed" };
+/** @type {(Field & {name: Exclude<keyof V1.Instrument, "schedule" | "next_step">})[]} */
 const FEES = [
   { name: "maker_fee", label: "Maker fee", isDecimal: true, hint: "%", placeholder: "0" },
   { name: "taker_fee", label: "Taker fee", isDecimal: true, hint: "%", placeholder: "0" },
 ];
+/** @type {(Field & {name: Exclude<keyof V1.Instrument, "schedule" | "next_step">})[]} */
 const LIMITS = [
   { name: "min_quantity", label: "Smallest quantity", isDecimal: true },
   { name: "max_quantity", label: "Largest quantity", isDecimal: true },
@@ -21,6 +23,7 @@ const LIMITS = [
   { name: "max_open_orders", label: "Open orders of an account", type: "number", min: 0 },
 ];
 
+/** @param {Venue} venue */
 export async function addInstrument(venue) {
   const assets = { "": "None", ...(await assetOptions(venue)) };
   await ask(venue, {
@@ -45,11 +48,15 @@ export async function addInstrument(venue) {
   });
 }
 
+/** @param {Venue} venue @param {V1.Instrument} listing */
 export function halt(venue, { symbol }) {
   return venue.run([{ op: "set_status", symbol, status: "halted" }], `${symbol} is halted`);
 }
 
-/** Also those that are closed, if their schedule would open them. */
+/**
+ * Also those that are closed, if their schedule would open them.
+ * @param {Venue} venue
+ */
 export async function haltAll(venue) {
   const listings = (await venue.read("/v1/instruments")).filter(({ status, schedule }) => status in OPEN_STATUSES && (status !== "closed" || schedule?.phases !== undefined));
   if (listings.length === 0) throw new Error("all instruments are halted, closed or have ended");
@@ -63,16 +70,21 @@ export async function haltAll(venue) {
   });
 }
 
+/** @param {Venue} venue @param {V1.Instrument} listing */
 export function resume(venue, { symbol }) {
   return askForStatus(venue, symbol, "set_status", "Resume", "If it goes to trading, orders whose prices cross trade at once, at one price.");
 }
 
+/** @param {Venue} venue @param {V1.Instrument} listing */
 export async function uncross(venue, listing) {
   const crossing = (await crossingOf(venue, listing)) ?? "No prices cross yet.";
   return askForStatus(venue, listing.symbol, "uncross", "Uncross", `${crossing} The orders whose prices cross trade at one price. This cannot be undone.`);
 }
 
-/** Proposes the status that follows the halt, or else the one that the schedule has for this moment. */
+/**
+ * Proposes the status that follows the halt, or else the one that the schedule has for this moment.
+ * @param {Venue} venue @param {string} symbol @param {"set_status" | "uncross"} op @param {string} verb @param {string} text
+ */
 async function askForStatus(venue, symbol, op, verb, text) {
   const { phase, resume_status: afterHalt } = await venue.read(`/v1/instruments/${symbol}/schedule`);
   const hint = phase === undefined ? undefined : `the schedule says ${phase}`;
@@ -82,10 +94,11 @@ async function askForStatus(venue, symbol, op, verb, text) {
     fields: [{ name: "status", label: "Status afterwards", hint, options: OPEN_STATUSES, value: afterHalt ?? phase ?? "trading", isWide: true }],
     yes: verb,
     commands: ({ status }) => [{ op, symbol, status }],
-    done: ({ status }) => `${symbol}: ${STATUS_WORDS[status]}`,
+    done: ({ status }) => `${symbol}: ${STATUS_WORDS[String(status)]}`,
   });
 }
 
+/** @param {Venue} venue @param {V1.Instrument} listing */
 export function changeFees(venue, listing) {
   const { symbol } = listing;
   return ask(venue, {
@@ -98,7 +111,10 @@ export function changeFees(venue, listing) {
   });
 }
 
-/** Sends only what the operator has changed. */
+/**
+ * Sends only what the operator has changed.
+ * @param {Venue} venue @param {V1.Instrument} listing
+ */
 export function changeLimits(venue, listing) {
   const { symbol } = listing;
   return ask(venue, {
@@ -115,6 +131,7 @@ export function changeLimits(venue, listing) {
   });
 }
 
+/** @param {Venue} venue @param {V1.Instrument} listing */
 export function clearBook(venue, { symbol }) {
   return ask(venue, {
     title: `Cancel all orders in ${symbol}?`,
@@ -126,7 +143,10 @@ export function clearBook(venue, { symbol }) {
   });
 }
 
-/** Ending does not uncross. So this asks first if the book is crossed or in auction. */
+/**
+ * Ending does not uncross. So this asks first if the book is crossed or in auction.
+ * @param {Venue} venue @param {V1.Instrument} listing
+ */
 export async function end(venue, listing) {
   const { symbol, floor_price: floor } = listing;
   const book = await bestPricesOf(venue, symbol);
@@ -138,7 +158,10 @@ export async function end(venue, listing) {
     floor !== undefined && "Positions stay until you settle it.",
     crossing !== null && `${crossing} Nothing trades unless you uncross first.`,
   ];
+  /** @param {Status} to @returns {Command} */
   const status = (to) => ({ op: "set_status", symbol, status: to });
+  /** @type {Command} */
+  const uncrossing = { op: "uncross", symbol, status: "closed" };
   await ask(venue, {
     title: `End ${symbol}?`,
     text: sentences.filter(Boolean).join(" "),
@@ -146,25 +169,32 @@ export async function end(venue, listing) {
     typed: symbol,
     yes: "End",
     // Only an auction can be uncrossed, and the status may change while the dialog is open.
-    commands: ({ crossed }) => [...(crossed === "uncross" ? [status("auction"), { op: "uncross", symbol, status: "closed" }] : []), status("ended")],
+    commands: ({ crossed }) => [...(crossed === "uncross" ? [status("auction"), uncrossing] : []), status("ended")],
     done: () => `${symbol} has ended`,
   });
 }
 
+/** @param {Venue} venue @param {string} symbol */
 function bestPricesOf(venue, symbol) {
   return venue.read(`/v1/book/${symbol}?depth=1&consistency=linearizable`);
 }
 
-/** Says what an uncross would trade now. Null if nothing. */
+/**
+ * Says what an uncross would trade now. Null if nothing.
+ * @param {Venue} venue @param {V1.Instrument} listing
+ */
 export async function crossingOf(venue, listing) {
   const book = await bestPricesOf(venue, listing.symbol);
   return book.status === "auction" && book.indication?.price === undefined ? null : crossingInWords(book, new Instrument(listing));
 }
 
-/** Null if the book is not crossed and not in auction. */
+/**
+ * Null if the book is not crossed and not in auction.
+ * @param {V1.Book} book @param {Instrument} instrument
+ */
 function crossingInWords({ status, indication, bids: [bid], asks: [offer] }, instrument) {
   if (indication?.price !== undefined) return `Its auction would trade ${grouped(indication.quantity)} at ${grouped(indication.price)}.`;
   if (status === "auction") return "It is in auction, and no prices cross yet.";
-  const isCrossed = bid !== undefined && offer !== undefined && instrument.parsePrice(bid[0]) >= instrument.parsePrice(offer[0]);
+  const isCrossed = bid !== undefined && offer !== undefined && instrument.priceOf(bid[0]) >= instrument.priceOf(offer[0]);
   return isCrossed ? `It is ${status}, and the prices of some orders cross.` : null;
 }

@@ -4,29 +4,42 @@ import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll,
 import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
 import { editSchedule } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
+import { known } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { grouped, showCountdown, showTime } from "../basics/format.js";
 import { sentence, stepInWords } from "../basics/reasons.js";
 
+/** @typedef {V1.Instrument & Partial<V1.Ticker>} Listing */
+/** @typedef {Record<string, (venue: Venue, listing: Listing) => unknown>} ListingActions */
+
 /** Each indication takes a request, so the auctions take turns. */
 const INDICATIONS_AT_ONCE = 8;
 
+/** @param {Venue} _ @param {Listing} listing */
 const toSettle = (_, { symbol }) => location.assign(`#settle/${symbol}`);
+/** @param {Venue} _ @param {Listing} listing */
 const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
 
-/** The words and the buttons for each `reason` of GET /v1/attention. */
+/**
+ * The words and the buttons for each `reason` of GET /v1/attention.
+ * @type {Record<V1.Need["reason"], {text: (listing: Listing) => string, actions: ListingActions}>}
+ */
 const NEEDS = {
   halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
-  volatility_auction: { text: (listing) => `A volatility auction began at ${showTime(listing.volatility_auction_since)}, and nothing ends it.`, actions: { Uncross: uncross } },
-  not_settled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(listing.position_count, "account")} waiting.`, actions: { Settle: toSettle } },
-  offsets_run_out: { text: ({ schedule }) => `Its offsets of ${schedule.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
+  volatility_auction: { text: (listing) => `A volatility auction began at ${showTime(known(listing.volatility_auction_since))}, and nothing ends it.`, actions: { Uncross: uncross } },
+  not_settled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(known(listing.position_count), "account")} waiting.`, actions: { Settle: toSettle } },
+  offsets_run_out: { text: ({ schedule }) => `Its offsets of ${schedule?.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
 };
 
+/** @param {Venue} venue @returns {View} */
 export function instrumentsView(venue) {
+  /** @type {Listing[]} */
   let listings = [];
-  /** By symbol, the one that was read longest ago first. */
+  /** By symbol, the one that was read longest ago first. @type {Map<string, V1.Indication | undefined>} */
   const indications = new Map();
+  /** @param {ListingActions} actions @param {Listing} listing */
   const bound = (actions, listing) => Object.fromEntries(Object.entries(actions).map(([text, act]) => [text, () => act(venue, listing)]));
+  /** @type {Table<V1.Need & {listing: Listing}>} */
   const needs = new Table({
     columns: [
       { title: "Instrument", cell: ({ listing }) => named(listing) },
@@ -36,6 +49,7 @@ export function instrumentsView(venue) {
     actions: ({ listing, reason }) => bound(NEEDS[reason]?.actions ?? {}, listing),
     empty: "Nothing needs a hand.",
   });
+  /** @type {Table<Listing>} */
   const table = new Table({
     columns: [
       { title: "Instrument", cell: named },
@@ -50,6 +64,7 @@ export function instrumentsView(venue) {
     actions: (listing) => bound(actionsOf(listing), listing),
     empty: "No instruments.",
   });
+  /** @returns {Listing[]} */
   const found = () => search.filter(listings);
   const search = searchField(() => table.show(found()));
   const withEnded = element("input", { type: "checkbox" });
@@ -77,7 +92,7 @@ export function instrumentsView(venue) {
       return listing === undefined ? [] : [{ ...need, listing }]; // The next refresh lists a new instrument.
     });
     needs.show(waiting);
-    needs.node.parentElement.classList.toggle("urgent", waiting.length > 0);
+    needs.node.parentElement?.classList.toggle("urgent", waiting.length > 0);
   }
 
   const tools = [
@@ -89,6 +104,7 @@ export function instrumentsView(venue) {
   return { panels: [panel("Needs a hand", [], needs.node), panel("Instruments", tools, table.node)], refresh };
 }
 
+/** @param {Listing} listing @returns {ListingActions} */
 function actionsOf({ status, floor_price: floor, quote_asset: quote, settlement_price: result }) {
   if (status === "ended") return floor !== undefined && result === undefined ? { Settle: toSettle } : {};
   return {
@@ -103,10 +119,12 @@ function actionsOf({ status, floor_price: floor, quote_asset: quote, settlement_
   };
 }
 
+/** @param {Listing} listing */
 function nextStep({ next_step: step, status }) {
   return step === undefined ? "–" : `${stepInWords(step, status)} ${showCountdown(step.time, clusterClock.now())}`;
 }
 
+/** @param {V1.Indication | undefined} indication */
 function indicationText(indication) {
   if (indication === undefined) return "…";
   return indication.price === undefined ? "No price" : `${grouped(indication.quantity)} at ${grouped(indication.price)}`;

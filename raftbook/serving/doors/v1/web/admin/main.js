@@ -6,6 +6,7 @@ import { moneyView } from "./money_view.js";
 import { scheduleView } from "./schedule_view.js";
 import { settleView } from "./settle_view.js";
 import { Venue } from "./venue.js";
+import { known, messageOf } from "../basics/checks.js";
 import { byId, element, setText } from "../basics/dom.js";
 import { keyProblem, sentence } from "../basics/reasons.js";
 import { Api, Refused } from "../connection/api.js";
@@ -16,8 +17,8 @@ import { startTheme } from "../frame/theme.js";
 import { groupView } from "../group/group_view.js";
 
 /**
- * The views by their name in the address. `make(venue, subject)` returns {panels, refresh}. `subject` is what follows the slash
- * in the address, or null. The page shows the panels after the first `refresh()`, and repeats that every few seconds.
+ * The views by their name in the address. `subject` is what follows the slash in the address, or null.
+ * @type {{name: string, title: string, make: (venue: Venue, subject: string | null) => View}[]}
  */
 const VIEWS = [
   { name: "instruments", title: "Instruments", make: instrumentsView },
@@ -34,6 +35,7 @@ const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage);
 const api = new Api(nodes, credentials);
 const venue = new Venue(api, refresh);
+/** @type {View | null} */
 let view = null;
 /** `unchecked`, `granted` or `refused`: whether the key in use may operate the exchange. */
 let access = "unchecked";
@@ -43,6 +45,7 @@ let isOutdated = false;
 function showView() {
   const [name, subject = null] = location.hash.slice(1).split("/");
   const chosen = VIEWS.find((each) => each.name === name) ?? VIEWS[0];
+  /** @param {(typeof VIEWS)[number]} each */
   const link = (each) => element("a", { href: `#${each.name}`, "aria-current": each === chosen && "page" }, each.title);
   byId("views").replaceChildren(...VIEWS.map(link));
   view = chosen.make(venue, subject || null);
@@ -64,7 +67,7 @@ async function refresh() {
 }
 
 async function load() {
-  const [loaded, { key }] = [view, credentials];
+  const [loaded, { key }] = [known(view), credentials];
   const { document: cluster, node } = await api.get("/v1/cluster");
   nodes.learn(cluster.nodes);
   nodes.use(node);
@@ -76,9 +79,10 @@ async function load() {
   showConnection("live", nameOf(node), cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.");
 }
 
+/** @param {unknown} error */
 function showProblem(error) {
   if (!(error instanceof Refused)) {
-    showConnection("unreachable", "No answer", `These figures may be out of date: ${error.message}. Trying again …`);
+    showConnection("unreachable", "No answer", `These figures may be out of date: ${messageOf(error)}. Trying again …`);
   } else if (error.status !== 401 && error.status !== 403) {
     showConnection("live", nameOf(nodes.current), `This view could not be loaded. ${sentence(error.message)}`);
   } else if (error.key === credentials.key) {
@@ -90,6 +94,7 @@ function showProblem(error) {
   }
 }
 
+/** @param {string} phase @param {string} text @param {string | null} problem */
 function showConnection(phase, text, problem) {
   byId("connection").dataset.phase = phase;
   setText(byId("connection-text"), text);

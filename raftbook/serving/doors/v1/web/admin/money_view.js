@@ -4,12 +4,14 @@ import { ask } from "./forms.js";
 import { amounts, button, panel, Table } from "./parts.js";
 import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
-import { parseSigned, showUnits } from "../basics/format.js";
+import { showUnits, unitsOf } from "../basics/format.js";
 
 const TOTALS = { texts: ["asset"], numbers: ["net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "fees_earned"] };
 const BALANCES = { texts: ["account", "asset"], numbers: ["balance", "held", "credit_limit", "free"] };
 
+/** @param {Venue} venue @returns {View} */
 export function moneyView(venue) {
+  /** @type {Table<V1.AssetTotals>} */
   const table = new Table({
     columns: [
       { title: "Asset", cell: ({ asset }) => element("b", {}, asset) },
@@ -33,13 +35,15 @@ export function moneyView(venue) {
   return { panels: [panel("Money", tools, table.node, note)], refresh: async () => table.show(await venue.read("/v1/money")) };
 }
 
+/** @param {V1.AssetTotals} totals */
 function check(totals) {
   const decimals = totals.net_deposits.split(".")[1]?.length ?? 0;
-  const [cameIn, balances, collateral] = [totals.net_deposits, totals.balances, totals.collateral].map((text) => parseSigned(text, decimals));
+  const [cameIn, balances, collateral] = [totals.net_deposits, totals.balances, totals.collateral].map((text) => unitsOf(text, decimals));
   const missing = cameIn - balances - collateral;
   return element("span", { class: missing === 0n ? "buy-text" : "sell-text" }, missing === 0n ? "Adds up" : `Off by ${showUnits(missing, decimals)}`);
 }
 
+/** @param {Venue} venue */
 function addAsset(venue) {
   return ask(venue, {
     title: "Add an asset",

@@ -1,5 +1,6 @@
 // What the operator's views are made of: panels, buttons and tables.
 
+import { known, messageOf } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { sentence, STATUS_WORDS } from "../basics/reasons.js";
@@ -8,13 +9,19 @@ import { shorter } from "../trading/funds.js";
 
 export const MOST_ROWS = 200;
 
-/** `tools` stand beside the title. */
+/**
+ * `tools` stand beside the title.
+ * @param {string} title @param {Child[]} tools @param {...Child} content
+ */
 export function panel(title, tools, ...content) {
   const head = element("header", { class: "panel-head" }, element("h2", { class: "grow" }, title), ...tools);
   return element("section", { class: "panel", "aria-label": title }, head, ...content);
 }
 
-/** It takes no second click while `act()` runs. */
+/**
+ * It takes no second click while `act()` runs.
+ * @param {string} text @param {() => unknown} act
+ */
 export function button(text, act, style = "plain") {
   const made = element("button", { type: "button", class: style }, text);
   made.addEventListener("click", async () => {
@@ -23,28 +30,40 @@ export function button(text, act, style = "plain") {
     try {
       await act();
     } catch (error) {
-      toast("bad", `${text} failed`, sentence(error.message));
+      toast("bad", `${text} failed`, sentence(messageOf(error)));
     }
     made.ariaBusy = null;
   });
   return made;
 }
 
+/** @param {string} status */
 export function statusPill(status) {
   return element("span", { class: "status-pill", "data-status": status }, STATUS_WORDS[status] ?? sentence(status).slice(0, -1));
 }
 
-/** The symbol of an instrument, and its title if it has one. */
+/**
+ * The symbol of an instrument, and its title if it has one.
+ * @param {V1.Instrument} listing
+ */
 export function named({ symbol, title }) {
   return element("span", { class: "named", title }, element("b", {}, symbol), element("bdi", { class: "soft" }, title ?? ""));
 }
 
-/** A column with the number in the field `name`. */
+/**
+ * A column with the number in the field `name`.
+ * @template {string} Name
+ * @param {string} title @param {Name} name @returns {Column<Partial<Record<Name, string | number>>>}
+ */
 export function numbers(title, name) {
   return { title, isNumber: true, cell: (item) => (item[name] === undefined ? "–" : grouped(item[name])) };
 }
 
-/** A column with an amount of money, without the zeros beyond two decimals. Null is an amount that is unknown. */
+/**
+ * A column with an amount of money, without the zeros beyond two decimals. Null is an amount that is unknown.
+ * @template {string} Name
+ * @param {string} title @param {Name} name @returns {Column<Record<Name, string | null>>}
+ */
 export function amounts(title, name) {
   return { title, isNumber: true, cell: (item) => (item[name] === null ? "Unknown" : shorter(grouped(item[name]))) };
 }
@@ -52,21 +71,27 @@ export function amounts(title, name) {
 /** The figures of a position, as GET /v1/positions has it. */
 export const POSITION_COLUMNS = [numbers("Position", "quantity"), amounts("Paid in", "paid"), amounts("Value", "value"), amounts("Profit", "profit")];
 
+/** @param {number} count @param {string} thing */
 export function counted(count, thing) {
   return `${grouped(count)} ${thing}${count === 1 ? "" : "s"}`;
 }
 
-/** A table that changes only the cells that differ, so that its buttons keep the focus and a click is not lost. */
+/** A table that changes only the cells that differ, so that its buttons keep the focus and a click is not lost. @template Item */
 export class Table {
   node;
+  /** @type {Map<string | number, HTMLElement & {actions: Actions}>} */
   #rows = new Map();
   #body = element("tbody");
   #note = element("p", { class: "note" });
   #terms;
 
   /**
-   * `columns` are {title, cell(item), isNumber}. `key(item)` names a row. `actions(item)` has the functions of its buttons by
-   * their texts. `empty` stands in a table without rows.
+   * `key(item)` names a row, and `actions(item)` has its buttons. `empty` stands in a table without rows.
+   * @param {object} terms
+   * @param {Column<NoInfer<Item>>[]} terms.columns
+   * @param {(item: NoInfer<Item>) => string | number} terms.key
+   * @param {((item: NoInfer<Item>) => Actions) | null} [terms.actions]
+   * @param {string} terms.empty
    */
   constructor({ columns, key, actions = null, empty }) {
     this.#terms = { columns, key, actions, empty };
@@ -76,6 +101,7 @@ export class Table {
     this.node = element("div", { class: "table-body" }, table, this.#note);
   }
 
+  /** @param {Item[]} items */
   show(items) {
     const { key, empty } = this.#terms;
     const rows = new Map(items.slice(0, MOST_ROWS).map((item) => [key(item), this.#rowOf(item)]));
@@ -84,13 +110,14 @@ export class Table {
     [...rows.values()].forEach((row, index) => {
       if (this.#body.children[index] !== row) this.#body.insertBefore(row, this.#body.children[index] ?? null);
     });
-    this.#body.parentElement.hidden = items.length === 0;
+    known(this.#body.parentElement).hidden = items.length === 0;
     setText(this.#note, items.length === 0 ? empty : items.length > MOST_ROWS ? `The first ${MOST_ROWS} of ${grouped(items.length)}` : "");
   }
 
+  /** @param {Item} item */
   #rowOf(item) {
     const { columns, key, actions } = this.#terms;
-    const row = this.#rows.get(key(item)) ?? element("tr", { "data-key": key(item) });
+    const row = this.#rows.get(key(item)) ?? Object.assign(element("tr", { "data-key": key(item) }), { actions: /** @type {Actions} */ ({}) });
     const cells = columns.map(({ cell, isNumber }) => element("td", { class: isNumber && "number" }, cell(item)));
     if (actions !== null) {
       row.actions = actions(item); // A button that stays acts on the latest item.
@@ -109,6 +136,7 @@ export class Table {
 /** A list of names and texts. `show(texts)` takes the texts by name. */
 export function facts() {
   const node = element("dl", { class: "facts" });
+  /** @param {Record<string, string>} texts */
   const show = (texts) => {
     const entries = Object.entries(texts);
     if (node.textContent === entries.flat().join("")) return;
@@ -117,30 +145,49 @@ export function facts() {
   return { node, show };
 }
 
-/** A list of instruments, each with a link to #view/SYMBOL. `beside(title, details)` returns the panels of such a view. */
+/**
+ * A list of instruments, each with a link to #view/SYMBOL. `beside(title, details)` returns the panels of such a view.
+ * @param {string} view @param {string} empty
+ */
 export function chooser(view, empty) {
+  /** @type {string | null} */
   let chosen = null;
+  /** @type {V1.Instrument[]} */
   let all = [];
+  /** @param {V1.Instrument} listing */
   const link = (listing) => element("a", { href: `#${view}/${listing.symbol}`, "aria-current": listing.symbol === chosen && "true" }, named(listing));
+  /** @type {Table<V1.Instrument>} */
   const table = new Table({ columns: [{ title: "Instrument", cell: link }, { title: "Status", cell: listingPill }], key: ({ symbol }) => symbol, empty });
   const search = searchField(() => table.show(search.filter(all)));
   return {
+    /** @param {V1.Instrument[]} listings @param {string | null} symbol */
     show(listings, symbol) {
       [all, chosen] = [listings, symbol];
       table.show(search.filter(all));
     },
-    beside: (title, details) => [element("div", { class: "beside" }, panel(title, [search.node], table.node), element("div", { class: "stack" }, ...details))],
+    /** @param {string} title @param {HTMLElement[]} details */
+    beside(title, details) {
+      return [element("div", { class: "beside" }, panel(title, [search.node], table.node), element("div", { class: "stack" }, ...details))];
+    },
   };
 }
 
-/** A field to search instruments by symbol and title. `filter(listings)` returns those that match. */
+/**
+ * A field to search instruments by symbol and title. `filter(listings)` returns those that match.
+ * @param {() => void} changed
+ */
 export function searchField(changed) {
   const node = element("input", { type: "search", placeholder: "Search", "aria-label": "Search an instrument" });
   node.addEventListener("input", changed);
+  /**
+   * @template {V1.Instrument} Listing
+   * @param {Listing[]} listings
+   */
   const filter = (listings) => listings.filter(({ symbol, title = "" }) => `${symbol} ${title}`.toLowerCase().includes(node.value.trim().toLowerCase()));
   return { node, filter };
 }
 
+/** @param {V1.Instrument} listing */
 export function listingPill(listing) {
   return statusPill(listing.settlement_price === undefined ? listing.status : "settled");
 }

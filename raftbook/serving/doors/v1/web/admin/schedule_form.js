@@ -1,16 +1,24 @@
 // The form that replaces the schedule of one instrument or several.
 
+import { known, messageOf } from "../basics/checks.js";
 import { ask, WrongInput } from "./forms.js";
 import { crossingOf } from "./instrument_actions.js";
 
+/** @typedef {{phases?: string, days: string[], holidays?: string, end?: string, others?: string}} Typed */
+
+/** @type {Record<string, string>} */
 export const DAYS = { mon: "Mon", tue: "Tue", wed: "Wed", thu: "Thu", fri: "Fri", sat: "Sat", sun: "Sun" };
 const PHASE = /^(\d\d?:\d\d(?::\d\d)?)\s+(trading|closed|auction)(?:\s+every\s+(\d+)\s*s)?$/;
 
-/** The form has no offsets, so the node adds those of the next ten years. */
+/**
+ * The form has no offsets, so the node adds those of the next ten years.
+ * @param {Venue} venue @param {{symbol: string}} listing
+ */
 export async function editSchedule(venue, { symbol }) {
   const listings = new Map((await venue.read("/v1/instruments?all=true")).map((listing) => [listing.symbol, listing]));
-  const schedule = listings.get(symbol).schedule ?? {};
-  const endOf = (each) => toMilliseconds(listings.get(each).schedule?.end_time);
+  const schedule = known(listings.get(symbol)).schedule ?? {};
+  /** @param {string} each */
+  const endOf = (each) => toMilliseconds(listings.get(each)?.schedule?.end_time);
   const end = endOf(symbol);
   await ask(venue, {
     title: `Schedule of ${symbol}`,
@@ -25,7 +33,7 @@ export async function editSchedule(venue, { symbol }) {
       { name: "others", label: "Also for", hint: "they keep their own end", placeholder: "other symbols, with commas", isWide: true },
     ],
     yes: "Save",
-    commands: ({ phases, days, holidays, end: typedEnd, others, ...rest }) => {
+    commands: (/** @type {Typed} */ { phases, days, holidays, end: typedEnd, others, ...rest }) => {
       if (days.length === 0) throw new WrongInput("Choose at least one day.");
       const symbols = new Set([symbol, ...(words(others) ?? [])]);
       for (const each of symbols) if (!listings.has(each)) throw new WrongInput(`There is no instrument ${each}.`);
@@ -39,26 +47,31 @@ export async function editSchedule(venue, { symbol }) {
   });
 }
 
-/** A phase that begins at once can uncross the book. So can a volatility auction whose new length is over. */
+/**
+ * A phase that begins at once can uncross the book. So can a volatility auction whose new length is over.
+ * @param {Venue} venue @param {Command[]} commands @param {Map<string | undefined, V1.Instrument>} listings
+ */
 async function warningOfTrades(venue, commands, listings) {
   const lines = [];
   try {
     for (const { symbol, phases, volatility_auction_s: length } of commands) {
       if (phases === undefined && length === undefined) continue;
-      const crossing = await crossingOf(venue, listings.get(symbol));
+      const crossing = await crossingOf(venue, known(listings.get(symbol)));
       if (crossing !== null) lines.push(`${symbol}: ${crossing}`);
     }
   } catch (error) {
-    throw new WrongInput(`The books could not be checked: ${error.message}`);
+    throw new WrongInput(`The books could not be checked: ${messageOf(error)}`);
   }
   if (lines.length === 0) return null;
   return `${lines.join(" ")} If the new schedule ends the auction or opens trading at this moment, these orders trade at once. That cannot be undone. A halted instrument stays halted.`;
 }
 
+/** @param {NonNullable<V1.Schedule["phases"]>[number]} phase */
 export function phaseText({ at, status, every_s: every }) {
   return `${at} ${status}${every === undefined ? "" : ` every ${every} s`}`;
 }
 
+/** @param {string} line @param {number} index */
 function readPhase(line, index) {
   const match = PHASE.exec(line);
   if (match === null) throw new WrongInput(`Phase ${index + 1}: write a time and trading, closed or auction, such as "09:00 trading" or "12:00 auction every 900 s".`);
@@ -66,14 +79,17 @@ function readPhase(line, index) {
   return { at: at.replace(/^\d:/, "0$&"), status, every_s: every === undefined ? undefined : Number(every) };
 }
 
+/** @param {string | undefined} text */
 function words(text) {
   return text?.split(/[\s,]+/).filter(Boolean);
 }
 
+/** @param {number | undefined} nanoseconds */
 function toMilliseconds(nanoseconds) {
   return nanoseconds === undefined ? undefined : Math.round(nanoseconds / 1e6);
 }
 
+/** @param {number | undefined} milliseconds */
 function toNanoseconds(milliseconds) {
   return milliseconds === undefined ? undefined : BigInt(milliseconds) * 1_000_000n;
 }

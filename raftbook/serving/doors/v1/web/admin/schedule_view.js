@@ -3,14 +3,17 @@
 import { button, chooser, facts, panel, statusPill, Table } from "./parts.js";
 import { DAYS, editSchedule, phaseText } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
+import { known } from "../basics/checks.js";
 import { showCountdown } from "../basics/format.js";
 
 const WEEKDAY = new Intl.DateTimeFormat("en", { weekday: "short", timeZone: "UTC" });
 
+/** @param {Venue} venue @param {string | null} subject @returns {View} */
 export function scheduleView(venue, subject) {
   let symbol = subject;
   const instruments = chooser("schedule", "No instruments.");
   const terms = facts();
+  /** @type {Table<V1.Step>} */
   const steps = new Table({
     columns: [
       { title: "Local time", cell: (step) => `${showDate(Date.parse(`${step.local_time.slice(0, 19)}Z`))} ${step.local_time.slice(19)}` },
@@ -21,7 +24,7 @@ export function scheduleView(venue, subject) {
     key: (step) => `${step.time} ${step.status}`,
     empty: "No steps in the next seven days.",
   });
-  const details = [panel("Schedule", [button("Edit", () => editSchedule(venue, { symbol }), "primary")], terms.node), panel("The next seven days", [], steps.node)];
+  const details = [panel("Schedule", [button("Edit", () => editSchedule(venue, { symbol: known(symbol) }), "primary")], terms.node), panel("The next seven days", [], steps.node)];
 
   async function refresh() {
     const listings = (await venue.read("/v1/instruments")).filter(({ status }) => status !== "ended");
@@ -45,7 +48,10 @@ export function scheduleView(venue, subject) {
   return { panels: instruments.beside("Instruments", details), refresh };
 }
 
-/** In UTC: Mon 2027-03-29 07:00:00. */
+/**
+ * In UTC: Mon 2027-03-29 07:00:00.
+ * @param {number} milliseconds
+ */
 function showDate(milliseconds) {
   return `${WEEKDAY.format(milliseconds)} ${new Date(milliseconds).toISOString().slice(0, 19).replace("T", " ")}`;
 }

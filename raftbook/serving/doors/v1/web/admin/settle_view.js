@@ -3,6 +3,7 @@
 import { ask, plainNumber, WrongInput } from "./forms.js";
 import { crossingOf, halt } from "./instrument_actions.js";
 import { button, chooser, counted, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
+import { known } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
@@ -10,12 +11,15 @@ import { Refused } from "../connection/api.js";
 import { Instrument } from "../market/instrument.js";
 import { shorter } from "../trading/funds.js";
 
+/** @param {Venue} venue @param {string | null} subject @returns {View} */
 export function settleView(venue, subject) {
   let symbol = subject;
+  /** @type {V1.Instrument | null} */
   let listing = null;
   const contracts = chooser("settle", "No contracts.");
   const terms = facts();
   const preview = facts();
+  /** @type {Table<V1.Position>} */
   const holders = new Table({
     columns: [
       { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, account) },
@@ -30,20 +34,22 @@ export function settleView(venue, subject) {
     preview.show({});
     venue.refresh();
   });
+  /** @param {string} text @param {(instrument: Instrument) => bigint} unitsOf */
   const propose = (text, unitsOf) =>
     button(text, () => {
-      const instrument = new Instrument(listing);
+      const instrument = new Instrument(known(listing));
       price.value = instrument.price(unitsOf(instrument));
       price.dispatchEvent(new Event("input"));
     });
   const answers = [propose("Yes", ({ width }) => width), propose("No", () => 0n)];
   const middle = propose("Void", ({ width, tick }) => (width / tick / 2n) * tick);
   middle.title = "The middle of the range. If your terms name another price, type it.";
-  const halting = button("Halt first", () => halt(venue, listing));
+  const halting = button("Halt first", () => halt(venue, known(listing)));
   const settling = button("Settle", settle, "danger");
   const result = panel("Result", [], element("div", { class: "controls" }, ...answers, middle, price, element("span", { class: "grow" }), halting, settling), preview.node);
   const details = [panel("Contract", [], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
 
+  /** @param {string} text */
   const readPayout = async (text) => venue.read(`/v1/instruments/${symbol}/payout?price=${encodeURIComponent(plainNumber(text))}`);
 
   /** The question names the price and the amounts as the node has read them. */
@@ -51,16 +57,17 @@ export function settleView(venue, subject) {
     if (price.value.trim() === "") throw new Error("choose the result, or enter a price");
     const payout = await readPayout(price.value.trim());
     const { Longs: longs, Shorts: shorts } = payoutTexts(payout);
-    const instrument = new Instrument(listing);
-    const answer = instrument.answerAt(instrument.parsePrice(payout.price));
-    const crossing = await crossingOf(venue, listing);
-    const ending = listing.status === "ended" ? "" : ` This also ends it, and cancels all its orders.${crossing === null ? "" : ` ${crossing} They do not trade.`}`;
+    const contract = known(listing);
+    const instrument = new Instrument(contract);
+    const answer = instrument.answerAt(instrument.priceOf(payout.price));
+    const crossing = await crossingOf(venue, contract);
+    const ending = contract.status === "ended" ? "" : ` This also ends it, and cancels all its orders.${crossing === null ? "" : ` ${crossing} They do not trade.`}`;
     await ask(venue, {
       title: `Settle ${symbol} at ${grouped(payout.price)}${answer === null ? "" : ` (${answer})`}?`,
       text: `Longs get ${longs}. Shorts get ${shorts}.${ending} This cannot be undone.`,
       typed: symbol,
       yes: "Settle",
-      commands: () => [{ op: "settle", symbol, price: payout.price }],
+      commands: () => [{ op: "settle", symbol: contract.symbol, price: payout.price }],
       done: () => `${symbol} is settled at ${grouped(payout.price)}`,
     });
   }
@@ -80,17 +87,20 @@ export function settleView(venue, subject) {
     symbol ??= listings[0]?.symbol ?? null;
     listing = listings.find((each) => each.symbol === symbol) ?? null;
     contracts.show(listings, symbol);
-    if (listing === null) return details.forEach((each) => (each.hidden = true));
-    const { settlement_price: settledAt, position_count: count, status } = listing;
+    if (listing === null) {
+      for (const each of details) each.hidden = true;
+      return;
+    }
+    const { settlement_price: settledAt, position_count: count = 0, status } = listing;
     for (const each of details) each.hidden = each === result && settledAt !== undefined;
     for (const each of answers) each.hidden = !new Instrument(listing).isQuestion;
     settling.disabled = status === "trading" || status === "auction";
     halting.hidden = !settling.disabled;
     terms.show({
-      Name: listing.title === undefined ? symbol : `${symbol}: ${listing.title}`,
-      Range: `${grouped(listing.floor_price)} to ${grouped(listing.cap_price)}`,
-      "Open interest": grouped(listing.open_interest),
-      Collateral: `${shorter(grouped(listing.collateral))} ${listing.quote_asset}`,
+      Name: listing.title === undefined ? listing.symbol : `${symbol}: ${listing.title}`,
+      Range: `${grouped(known(listing.floor_price))} to ${grouped(known(listing.cap_price))}`,
+      "Open interest": grouped(known(listing.open_interest)),
+      Collateral: `${shorter(grouped(known(listing.collateral)))} ${listing.quote_asset}`,
       ...(settledAt !== undefined && { Settled: `At ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
     });
     holders.show(await venue.read(`/v1/positions?symbol=${symbol}&limit=${MOST_ROWS}`));
@@ -101,12 +111,17 @@ export function settleView(venue, subject) {
   return { panels: contracts.beside("Contracts", details), refresh };
 }
 
-/** Contracts that wait for their result come first, and settled ones last. */
+/**
+ * Contracts that wait for their result come first, and settled ones last.
+ * @param {V1.Instrument} listing
+ */
 function rankOf({ status, settlement_price: price }) {
   return price !== undefined ? 2 : status === "ended" ? 0 : 1;
 }
 
+/** @param {V1.Payout} payout */
 function payoutTexts({ asset, ...payout }) {
+  /** @param {"long" | "short"} side */
   const text = (side) => `${shorter(grouped(payout[`${side}_amount`]))} ${asset}, which is ${grouped(payout[`${side}_per_unit`])} for each unit`;
   return { Longs: text("long"), Shorts: text("short") };
 }

@@ -10,8 +10,9 @@ import { Delivery, LIFETIME_MS, TRY_AGAIN_CODES } from "../connection/delivery.j
 const COMMANDS_PER_REQUEST = 100;
 /** The node waits for the execution until the commands can no longer be executed. */
 const TARGET = `/v1/commands?wait_s=${LIFETIME_MS / 1_000 + 1}`;
+/** @type {Outcome} */
 const UNKNOWN = { status: "unknown", detail: "No node said whether it was executed. Check the figures before you try again." };
-/** The words of reasons.js are for traders. */
+/** The words of reasons.js are for traders. @type {Record<string, string>} */
 const REASONS = {
   submission_expired: "The command came too late and was not executed. Send it again.",
   insufficient_funds: "The account does not have that much free.",
@@ -26,16 +27,24 @@ export class Venue {
   /** Loads the view again. */
   refresh;
 
+  /** @param {Api} api @param {() => void} refresh */
   constructor(api, refresh) {
     this.api = api;
     this.refresh = refresh;
   }
 
+  /**
+   * @template {string} Target
+   * @param {Target} target
+   */
   async read(target) {
     return (await this.api.get(target)).document;
   }
 
-  /** Sends each command once. Returns their reports. The `status` of each is `accepted`, `rejected` or `unknown`. */
+  /**
+   * Sends each command once. Returns their reports. The `status` of each is `accepted`, `rejected` or `unknown`.
+   * @param {Command[]} commands
+   */
   async submit(commands) {
     const reports = [];
     for (let first = 0; first < commands.length; first += COMMANDS_PER_REQUEST) {
@@ -45,16 +54,20 @@ export class Venue {
     return reports;
   }
 
-  /** Submits the commands, and tells their outcome in a notice. `done` is its title if all were accepted. */
+  /**
+   * Submits the commands, and tells their outcome in a notice. `done` is its title if all were accepted.
+   * @param {Command[]} commands @param {string} done
+   */
   async run(commands, done) {
     const { kind, title, text } = outcomeOf(commands, await this.submit(commands), done);
     toast(kind, title, text, { stays: kind !== "good" });
   }
 
+  /** @param {Command[]} commands @returns {Promise<Outcome[]>} */
   async #send(commands) {
     // This finds a node that answers, and tells its time and the name to sign for.
-    const answer = await this.api.get("/v1/cluster").catch((error) => ({ error }));
-    if (answer.error !== undefined) {
+    const answer = await this.api.get("/v1/cluster").catch((/** @type {unknown} */ error) => ({ error }));
+    if ("error" in answer) {
       const detail = answer.error instanceof Refused ? answer.error.message : "No node answers, so nothing was sent.";
       return commands.map(() => ({ status: "rejected", detail }));
     }
@@ -62,28 +75,38 @@ export class Venue {
       const body = toJson(commands.map((command) => new Delivery(command, clusterClock.now()).command));
       return (await this.api.post(answer.node, TARGET, body)).map((report) => (report.status === "pending" ? UNKNOWN : report));
     } catch (error) {
-      return commands.map(() => (isNotTaken(error) ? { status: "rejected", reason: error.code, detail: error.message } : UNKNOWN));
+      return commands.map(() => (error instanceof Refused && isNotTaken(error) ? { status: "rejected", reason: error.code, detail: error.message } : UNKNOWN));
     }
   }
 }
 
-/** `replayed` means that the browser has sent the request a second time, and the first one was taken. */
+/**
+ * `replayed` means that the browser has sent the request a second time, and the first one was taken.
+ * @param {Refused} error
+ */
 function isNotTaken(error) {
-  if (!(error instanceof Refused) || error.code === "replayed" || error.code === "unknown") return false;
+  if (error.code === "replayed" || error.code === "unknown") return false;
   return error.status < 500 || error.code === "storage_full" || TRY_AGAIN_CODES.has(error.code);
 }
 
-/** {isDone, isInDoubt, kind, title, text} of the reports of `submit`. `kind` is that of a notice. */
+/**
+ * Sums up the reports of `submit` for a notice.
+ * @param {Command[]} commands
+ * @param {Outcome[]} reports
+ * @param {string} done
+ * @returns {{isDone: boolean, isInDoubt: boolean, kind: NoticeKind, title: string, text: string}}
+ */
 export function outcomeOf(commands, reports, done) {
   const failed = reports.flatMap((report, index) => (report.status === "accepted" ? [] : [{ ...report, symbol: commands[index].symbol }]));
   if (failed.length === 0) {
     const warnings = [...new Set(reports.flatMap(({ warning }) => warning?.split("\n") ?? []))].map((line) => `Warning: ${line}.`);
-    const isRepeat = reports.every(({ events }) => events.some((event) => event.duplicate));
+    const isRepeat = reports.every(({ events = [] }) => events.some((event) => "duplicate" in event));
     const text = [...(isRepeat ? ["It was executed before, and counts once."] : []), ...warnings].join(" ");
     return { isDone: true, isInDoubt: false, kind: warnings.length === 0 ? "good" : "wait", title: done, text };
   }
   const isInDoubt = failed.some(({ status }) => status === "unknown");
-  const why = ({ reason, detail }) => REASONS[reason] ?? (detail ? sentence(detail) : inWords(reason));
+  /** @param {Outcome} outcome */
+  const why = ({ reason, detail }) => REASONS[reason ?? ""] ?? (detail ? sentence(detail) : inWords(reason));
   const lines = failed.slice(0, MOST_NAMED).map((each) => (commands.length === 1 ? why(each) : `${each.symbol}: ${why(each)}`));
   if (failed.length > MOST_NAMED) lines.push(`And ${failed.length - MOST_NAMED} more.`);
   // The node cancels most orders of a large book one by one, before the command itself.

@@ -5,9 +5,13 @@
  * there the time goes on by a clock that nobody sets.
  */
 export const clusterClock = {
+  /** @type {number | null} */
   aheadMs: null,
 
-  /** `logTime` is the header Raftbook-Log-Time; null where an answer has none. */
+  /**
+   * `logTime` is the header Raftbook-Log-Time; null where an answer has none.
+   * @param {string | null} logTime
+   */
   heard(logTime) {
     if (logTime !== null) this.aheadMs = Number(logTime) / 1e6 - performance.now();
   },

@@ -12,21 +12,30 @@ const VALUE = String.raw`(\(?[$€£¥]? ?[-+]?${NUMBER} ?[-%$€£¥]?\)?|\d+ \
 const RUN_OR_CHANGED = new RegExp(String.raw`^([-+=@'\s\uff0b\uff0d\uff1d\uff20]|(?!(0|[1-9]\d{0,10})$)${VALUE} *$)`, "i");
 const KEPT_MS = 60_000;
 
-/** Lets the browser save `rows`. `texts` and `numbers` name the columns. */
+/**
+ * Lets the browser save `rows`. `texts` and `numbers` name the columns.
+ * @param {string} name @param {{texts: string[], numbers: string[]}} columns @param {Record<string, string | null | undefined>[]} rows
+ */
 export function saveCsv(name, { texts, numbers }, rows) {
   const columns = [...texts, ...numbers];
   const lines = [columns, ...rows.map((row) => columns.map((column) => cell(row[column] ?? "", numbers.includes(column))))];
   save(name, lines.map((line) => `${line.join(",")}\n`), "text/csv");
 }
 
-/** Lets the browser save a file of these pieces of text. */
+/**
+ * Lets the browser save a file of these pieces of text.
+ * @param {string} name @param {string[]} pieces @param {string} type
+ */
 export function save(name, pieces, type) {
   const url = URL.createObjectURL(new Blob(pieces, { type }));
   element("a", { href: url, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(url), KEPT_MS);
 }
 
-/** An apostrophe keeps a spreadsheet from taking a text for a formula, a number or a date. */
+/**
+ * An apostrophe keeps a spreadsheet from taking a text for a formula, a number or a date.
+ * @param {string} text @param {boolean} isNumber
+ */
 export function cell(text, isNumber) {
   const safe = (isNumber && isDecimal(text)) || !RUN_OR_CHANGED.test(text) ? text : `'${text}`;
   return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;

@@ -1,6 +1,6 @@
 // The exchange's codes in plain words: what happened, and what to do next.
 
-/** Why the exchange rejected a command or canceled an order, and why a node did not take it. */
+/** Why the exchange rejected a command or canceled an order, and why a node did not take it. @type {Record<string, string>} */
 const REASONS = {
   submission_expired: "The order came too late and was not executed. Enter it again.",
   unknown_symbol: "This market does not exist.",
@@ -53,7 +53,7 @@ const REASONS = {
   forbidden: "Your API key does not allow this. Use another key, or ask your administrator.",
 };
 
-/** Why a node did not accept a key. */
+/** Why a node did not accept a key. @type {Record<string, string>} */
 const KEY_PROBLEMS = {
   unauthenticated: "The exchange does not know this key. Check that you pasted all of it, or ask your administrator for a new one.",
   signature_invalid: "The exchange did not accept this key. Check that you pasted all of it.",
@@ -62,20 +62,28 @@ const KEY_PROBLEMS = {
   forbidden: "This key does not allow that. Use another one.",
 };
 
-/** A sentence for `code`. One that is not in the table is shown with the exchange's own `detail`. */
+/**
+ * A sentence for `code`. One that is not in the table is shown with the exchange's own `detail`.
+ * @param {string | undefined} code @param {string} [detail]
+ */
 export function inWords(code, detail) {
-  return REASONS[code] ?? sentence(detail ?? String(code).replaceAll("_", " "));
+  return REASONS[code ?? ""] ?? sentence(detail ?? String(code).replaceAll("_", " "));
 }
 
-/** Why the page needs a key, or another one; `key` is the one that was refused, null without one. */
+/**
+ * Why the page needs a key, or another one; `key` is the one that was refused, null without one.
+ * @param {string | null} code @param {Key | null} key
+ */
 export function keyProblem(code, key) {
-  return key === null ? "This exchange requires an API key." : (KEY_PROBLEMS[code] ?? "The exchange did not accept this key.");
+  return key === null ? "This exchange requires an API key." : (KEY_PROBLEMS[code ?? ""] ?? "The exchange did not accept this key.");
 }
 
+/** @param {string} text */
 export function sentence(text) {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? "" : "."}`;
 }
 
+/** @type {Record<string, string>} */
 export const STATUS_WORDS = {
   trading: "Trading",
   halted: "Halted",
@@ -84,19 +92,30 @@ export const STATUS_WORDS = {
   ended: "Ended",
 };
 
-/** What a step of a schedule does to an instrument that has `status` before it. */
+/** @type {Record<string, string>} */
+const STEP_WORDS = { trading: "Opens", closed: "Closes", ended: "Ends" };
+
+/**
+ * What a step of a schedule does to an instrument that has `status` before it.
+ * @param {V1.NextStep} step @param {Status} status
+ */
 export function stepInWords(step, status) {
   if (step.status === "auction") return status === "auction" ? "Uncross" : "Auction";
-  return { trading: "Opens", closed: "Closes", ended: "Ends" }[step.status] ?? step.status;
+  return STEP_WORDS[step.status] ?? step.status;
 }
 
+/** @type {Record<string, string>} */
 export const TYPE_WORDS = { limit: "Limit", market: "Market", stop: "Stop", stop_limit: "Stop limit", iceberg: "Iceberg" };
 
-/** With phases, the schedule says when the day ends. `instrument` may be unknown. */
+/**
+ * With phases, the schedule says when the day ends. `instrument` may be unknown.
+ * @param {string} name @param {Instrument | null} [instrument]
+ */
 export function timeInForceInWords(name, instrument) {
   return name === "day" && instrument?.hasPhases ? "Day (to the close)" : TIME_IN_FORCE_WORDS[name];
 }
 
+/** @type {Record<string, string>} */
 const TIME_IN_FORCE_WORDS = {
   gtc: "Good till canceled",
   ioc: "Immediate or cancel",

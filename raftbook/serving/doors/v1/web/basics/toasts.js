@@ -5,11 +5,15 @@ import { byId, element, icon } from "./dom.js";
 const SHOWN_MS = 6_000;
 const MOST = 4;
 
-/** `kind` is good, bad, wait or plain. One that `stays` waits until it is dismissed, or pushed out by later ones. */
+/**
+ * `kind` is good, bad, wait or plain. One that `stays` waits until it is dismissed, or pushed out by later ones.
+ * @param {NoticeKind} kind @param {string} title @param {string} [text] @param {{stays?: boolean}} [options]
+ */
 export function toast(kind, title, text = "", { stays = false } = {}) {
   const close = element("button", { type: "button", "aria-label": "Dismiss" }, icon("close"));
   const shown = element("div", { class: `toast ${kind}` }, element("strong", {}, title), close, element("p", {}, text));
   close.addEventListener("click", () => shown.remove());
+  /** @type {number | undefined} */
   let timer;
   const leaveLater = () => {
     if (!stays) timer = setTimeout(() => shown.remove(), SHOWN_MS);
@@ -19,5 +23,5 @@ export function toast(kind, title, text = "", { stays = false } = {}) {
   leaveLater();
   const stack = byId("toasts");
   stack.append(shown);
-  while (stack.children.length > MOST) stack.firstElementChild.remove();
+  while (stack.children.length > MOST) stack.firstElementChild?.remove();
 }

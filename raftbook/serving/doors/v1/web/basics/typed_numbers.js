@@ -9,9 +9,11 @@ const PARTS = new RegExp(`^([^\\d.,]*)([.,]?\\d[\\d.,${GAPS}]*(?:[eE][+-]?\\d+)?
 const EXPONENT = /^(\d+)(?:[.,](\d+))?[eE]([+-]?\d{1,3})$/;
 const UNIT = /^[\p{L}$€£¥₹₩₽₺₿¢]+(\/\p{L}+)?$/u;
 const TOUCHING_WORD = /[a-z]\d|\d(?![A-Z]{3}|[kMG]W|E[+-]?\d)[A-Za-z]/;
+/** @type {Record<string, string>} */
 const MINUS = { 0: "", "+0": "", "-0": "-", "(0)": "-" };
 
 const ANY_MONEY = /CASH|MONEY|FIAT|CURRENCY|CCY/;
+/** @type {Record<string, RegExp>} */
 const SIGNS = {
   $: /USD|DOLLAR|PESO|^(DAI|AUD|CAD|HKD|NZD|SGD|TWD|ARS|BRL|CLP|COP|MXN)$/,
   "€": /EUR/,
@@ -24,6 +26,7 @@ const SIGNS = {
   "₿": /BTC|XBT/,
   "¢": /CENT/,
 };
+/** @type {Record<string, string>} */
 const CODES = { US$: "USD", R$: "BRL", EURO: "EUR", EUROS: "EUR" };
 const CURRENCY = /^(USD[TC]?|EUR|GBP|JPY|CNY|CHF|AUD|CAD|HKD|NZD|SGD|BRL|MXN|INR|KRW|RUB|TRY|ZAR|SEK|NOK|DKK|PLN|CZK|HUF|BTC|ETH)$/;
 
@@ -31,6 +34,7 @@ const CURRENCY = /^(USD[TC]?|EUR|GBP|JPY|CNY|CHF|AUD|CAD|HKD|NZD|SGD|BRL|MXN|INR
  * Returns {number, units, doubt}. `number` is plain decimal text, or null. `units` are the currency signs and units around it.
  * For a comma with two readings, `doubt` has a clear way to write each. The decimals of an instrument do not decide here: on
  * many phones the comma is the only decimal mark, so 12,500 may well be 12.5.
+ * @param {string} text
  */
 export function readNumber(text) {
   const { units, minus, digits } = split(text) ?? { units: [], minus: "", digits: "" };
@@ -41,7 +45,10 @@ export function readNumber(text) {
   return { number: null, units, doubt: [whole, short === fraction ? `${fraction}0` : short] };
 }
 
-/** Whether an amount in `unit` is one in `asset`. Every currency but cents fits null. */
+/**
+ * Whether an amount in `unit` is one in `asset`. Every currency but cents fits null.
+ * @param {string} unit @param {string | null} asset
+ */
 export function fits(unit, asset) {
   const isCurrency = Object.hasOwn(SIGNS, unit) || CURRENCY.test(codeOf(unit));
   if (unit === "¢") return SIGNS[unit].test((asset ?? "").toUpperCase());
@@ -51,11 +58,15 @@ export function fits(unit, asset) {
   return codes[0] === codes[1] || (isCurrency && codes.includes("USD") && codes.every((code) => code.includes("USD")));
 }
 
-/** GBp means pence. */
+/**
+ * GBp means pence.
+ * @param {string} unit
+ */
 function codeOf(unit) {
   return unit === "GBp" ? unit : (CODES[unit.toUpperCase()] ?? unit.toUpperCase());
 }
 
+/** @param {string} text */
 function split(text) {
   const plain = text
     .trim()
@@ -71,7 +82,10 @@ function split(text) {
   return minus !== undefined && units.every((unit) => UNIT.test(unit)) ? { units, minus, digits: digits.trim() } : null;
 }
 
-/** What the digits mean with a decimal point, and then with a decimal comma. */
+/**
+ * What the digits mean with a decimal point, and then with a decimal comma.
+ * @param {string} digits
+ */
 function readingsOf(digits) {
   const scientific = EXPONENT.exec(digits);
   if (scientific !== null) {
@@ -80,10 +94,11 @@ function readingsOf(digits) {
     const all = "0".repeat(Math.max(-point, 0)) + (whole + fraction).padEnd(point, "0");
     return [decimal(all.slice(0, Math.max(point, 0)), all.slice(Math.max(point, 0)))];
   }
-  const matches = NOTATIONS.map((notation) => notation.exec(digits)).filter((match) => match?.[1] || match?.[3]);
+  const matches = NOTATIONS.map((notation) => notation.exec(digits)).filter((match) => match !== null).filter((match) => match[1] || match[3]);
   return matches.map(([, whole, , fraction = ""]) => decimal(whole.replace(/\D/g, ""), fraction.replace(/\D/g, "")));
 }
 
+/** @param {string} whole @param {string} fraction */
 function decimal(whole, fraction) {
   return (whole.replace(/^0+/, "") || "0") + (fraction === "" ? "" : `.${fraction}`);
 }

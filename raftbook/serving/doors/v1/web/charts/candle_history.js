@@ -1,7 +1,8 @@
 // Candles from GET /v1/candles, continued with live trades.
 
-import { parseUnits } from "../basics/format.js";
+import { unitsOf } from "../basics/format.js";
 
+/** @type {Record<string, number>} */
 const UNITS_S = { m: 60, h: 3_600, d: 86_400, w: 7 * 86_400, M: 31 * 86_400 };
 /** The epoch began on a Thursday, and weeks begin on Monday. */
 const FIRST_MONDAY_S = 4 * 86_400;
@@ -9,12 +10,18 @@ const FIRST_MONDAY_S = 4 * 86_400;
 /** All that a node serves (market_data/candles.py). */
 export const INTERVALS = ["1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w", "1M"];
 
-/** In seconds. For months it is that of the longest. */
+/**
+ * In seconds. For months it is that of the longest.
+ * @param {string} interval
+ */
 export function lengthOf(interval) {
-  return Number.parseInt(interval, 10) * UNITS_S[interval.at(-1)];
+  return Number.parseInt(interval, 10) * UNITS_S[interval.slice(-1)];
 }
 
-/** When the candle begins that a time is in, both in seconds since the epoch. */
+/**
+ * When the candle begins that a time is in, both in seconds since the epoch.
+ * @param {string} interval @param {number} seconds
+ */
 export function startOf(interval, seconds) {
   if (interval === "1M") {
     const date = new Date(seconds * 1_000);
@@ -24,13 +31,16 @@ export function startOf(interval, seconds) {
 }
 
 export class CandleHistory {
-  /** Oldest first; `start` in seconds. */
+  /** Oldest first; `start` in seconds. @type {Candle[]} */
   candles = [];
   #interval;
   #instrument;
   #countedTo;
 
-  /** `documents` are the candles of an answer, which counted the trades up to `logIndex`. */
+  /**
+   * `documents` are the candles of an answer, which counted the trades up to `logIndex`.
+   * @param {Instrument} instrument @param {string} interval @param {V1.Candle[]} documents @param {number} logIndex
+   */
   constructor(instrument, interval, documents, logIndex) {
     this.#instrument = instrument;
     this.#interval = interval;
@@ -38,11 +48,15 @@ export class CandleHistory {
     this.candles = documents.map((document) => this.#candle(document));
   }
 
-  /** Adds earlier candles, which end where the first one begins. */
+  /**
+   * Adds earlier candles, which end where the first one begins.
+   * @param {V1.Candle[]} documents
+   */
   prepend(documents) {
     this.candles = [...documents.map((document) => this.#candle(document)), ...this.candles];
   }
 
+  /** @param {V1.Candle} document */
   #candle(document) {
     return {
       start: toSeconds(document.start),
@@ -50,7 +64,7 @@ export class CandleHistory {
       high: this.#price(document.high),
       low: this.#price(document.low),
       close: this.#price(document.close),
-      volume: parseUnits(document.volume, this.#instrument.quantityDecimals),
+      volume: unitsOf(document.volume, this.#instrument.quantityDecimals),
     };
   }
 
@@ -58,7 +72,10 @@ export class CandleHistory {
     return this.candles.at(-1) ?? null;
   }
 
-  /** Adds a trade unless the answer had counted it. Returns the candle that changed, or null. */
+  /**
+   * Adds a trade unless the answer had counted it. Returns the candle that changed, or null.
+   * @param {Trade} trade
+   */
   add(trade) {
     if (trade.logIndex <= this.#countedTo) return null;
     const start = startOf(this.#interval, toSeconds(trade.timestamp));
@@ -76,12 +93,16 @@ export class CandleHistory {
     return begun;
   }
 
+  /** @param {string} text */
   #price(text) {
-    return this.#instrument.parsePrice(text);
+    return this.#instrument.priceOf(text);
   }
 }
 
-/** A float cannot hold all nanoseconds, but starts are whole seconds, so they stay exact. */
+/**
+ * A float cannot hold all nanoseconds, but starts are whole seconds, so they stay exact.
+ * @param {number} nanoseconds
+ */
 function toSeconds(nanoseconds) {
   return Math.floor(Math.round(nanoseconds / 1e3) / 1e6);
 }

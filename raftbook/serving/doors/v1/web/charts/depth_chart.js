@@ -1,10 +1,14 @@
 // The depth chart: how much is bid and asked up to each price, as two stepped areas around the middle.
 
+import { known } from "../basics/checks.js";
 import { byId, everyFrame, setText } from "../basics/dom.js";
 import { shareOf, toCoordinate } from "../basics/format.js";
 import { frameDepth } from "./framing.js";
 import { faded, palette } from "./palette.js";
 import { addZoomButtons, zoomByHand } from "./zoom.js";
+
+/** @typedef {NonNullable<ReturnType<typeof layOut>>} Drawing */
+/** @typedef {{price: bigint, total: bigint}} Step */
 
 const AXIS_HEIGHT_PX = 22;
 const LABEL_GAP_PX = 16;
@@ -19,15 +23,19 @@ const LEAST_TICKS = 10n;
 const WIDE_SPREAD_PERCENT = 10n;
 
 export class DepthChart {
+  /** @type {LocalBook | null} */
   #book = null;
+  /** @type {Instrument | null} */
   #instrument = null;
   #canvas = byId("depth");
   #colours = palette();
+  /** @type {number | null} */
   #pointer = null;
   /** Times as much as is shown at first. */
   #zoom = 1;
 
   constructor() {
+    /** @param {number | null} factor */
     const zoom = (factor) => {
       this.#zoom = factor === null ? 1 : Math.min(1_000, Math.max(0.02, this.#zoom * factor));
       this.render();
@@ -46,6 +54,7 @@ export class DepthChart {
     });
   }
 
+  /** @param {LocalBook} book @param {Instrument} instrument */
   show(book, instrument) {
     this.#book = book;
     if (instrument !== this.#instrument) this.#zoom = 1;
@@ -61,13 +70,13 @@ export class DepthChart {
   #render() {
     const width = this.#canvas.clientWidth;
     const height = this.#canvas.clientHeight;
-    if (this.#book === null || width === 0 || height === 0) return;
+    if (this.#book === null || this.#instrument === null || width === 0 || height === 0) return;
     const scale = devicePixelRatio;
     if (this.#canvas.width !== Math.round(width * scale) || this.#canvas.height !== Math.round(height * scale)) {
       this.#canvas.width = Math.round(width * scale);
       this.#canvas.height = Math.round(height * scale);
     }
-    const context = this.#canvas.getContext("2d");
+    const context = known(this.#canvas.getContext("2d"));
     context.setTransform(scale, 0, 0, scale, 0, 0);
     context.clearRect(0, 0, width, height);
     const drawing = layOut(this.#book, this.#instrument, width, height - AXIS_HEIGHT_PX, this.#zoom);
@@ -85,7 +94,9 @@ export class DepthChart {
     this.#drawPointer(context, drawing, bottom);
   }
 
+  /** @param {CanvasRenderingContext2D} context @param {Drawing} drawing @param {number} width @param {number} bottom */
   #drawAxis(context, { low, high, xOf }, width, bottom) {
+    const instrument = known(this.#instrument);
     context.strokeStyle = this.#colours.line;
     context.beginPath();
     context.moveTo(0, bottom + 0.5);
@@ -95,27 +106,28 @@ export class DepthChart {
     context.font = `11px ${getComputedStyle(document.body).fontFamily}`;
     context.textBaseline = "middle";
     context.textAlign = "center";
-    const labelWidth = context.measureText(this.#instrument.showPrice(high)).width;
+    const labelWidth = context.measureText(instrument.showPrice(high)).width;
     const edge = labelWidth / 2 + LABEL_EDGE_PX;
     const count = BigInt(Math.max(1, Math.floor(width / (labelWidth + LABEL_GAP_PX))));
-    const step = roundStep((high - low) / count, this.#instrument.tick);
+    const step = roundStep((high - low) / count, instrument.tick);
     for (let price = high - (high % step); price >= low; price -= step) {
       const x = xOf(price);
       if (x < edge || x > width - edge) continue;
-      context.fillText(this.#instrument.showPrice(price), x, bottom + AXIS_HEIGHT_PX / 2 + 1);
+      context.fillText(instrument.showPrice(price), x, bottom + AXIS_HEIGHT_PX / 2 + 1);
     }
   }
 
+  /** @param {CanvasRenderingContext2D} context @param {Drawing} drawing @param {number} bottom */
   #drawPointer(context, { bids, asks, best }, bottom) {
     const legend = byId("depth-legend");
-    if (this.#pointer === null) {
+    const [pointer, instrument] = [this.#pointer, known(this.#instrument)];
+    if (pointer === null) {
       setText(legend, best);
       return;
     }
     if (bids.length + asks.length === 0) return;
-    const points = this.#pointer < (bids[0]?.x ?? asks[0].x) || asks.length === 0 ? bids : asks;
-    const outward = points === bids ? (point) => point.x >= this.#pointer : (point) => point.x <= this.#pointer;
-    const point = points.filter(outward).at(-1) ?? points[0];
+    const points = pointer < (bids[0]?.x ?? asks[0].x) || asks.length === 0 ? bids : asks;
+    const point = points.findLast(({ x }) => (points === bids ? x >= pointer : x <= pointer)) ?? points[0];
     context.strokeStyle = this.#colours["text-faint"];
     context.setLineDash([3, 3]);
     context.beginPath();
@@ -127,13 +139,16 @@ export class DepthChart {
     context.beginPath();
     context.arc(point.x, point.y, 3.5, 0, 2 * Math.PI);
     context.fill();
-    const quantity = this.#instrument.showQuantity(point.total);
-    const price = this.#instrument.showPrice(point.price);
+    const quantity = instrument.showQuantity(point.total);
+    const price = instrument.showPrice(point.price);
     setText(legend, points === bids ? `Bids down to ${price}: ${quantity}` : `Asks up to ${price}: ${quantity}`);
   }
 }
 
-/** Points of both areas in pixels, the middle of the spread in the middle of the chart; null for an empty book. */
+/**
+ * Points of both areas in pixels, the middle of the spread in the middle of the chart; null for an empty book.
+ * @param {LocalBook} book @param {Instrument} instrument @param {number} width @param {number} height @param {number} zoom
+ */
 function layOut(book, instrument, width, height, zoom) {
   const bids = accumulate(book.bids);
   const asks = accumulate(book.asks);
@@ -153,19 +168,25 @@ function layOut(book, instrument, width, height, zoom) {
   const decimals = instrument.priceDecimals;
   const left = toCoordinate(low, decimals);
   const span = toCoordinate(high - low, decimals) || 1;
+  /** @param {bigint} price */
   const xOf = (price) => ((toCoordinate(price, decimals) - left) / span) * width;
+  /** @param {Step} level */
   const place = (level) => ({ ...level, x: xOf(level.price), y: height * (1 - 0.9 * shareOf(level.total, most)) });
   const best = bids.length > 0 && asks.length > 0 ? `Mid price ${instrument.showPrice((bid + ask) / 2n)}` : "";
   return { bids: seenBids.map(place), asks: seenAsks.map(place), low, high, xOf, best };
 }
 
+/** @param {bigint} bid @param {bigint} ask @param {bigint | null} lastPrice */
 function middleOf(bid, ask, lastPrice) {
   const middle = (bid + ask) / 2n;
   const isWide = (ask - bid) * 100n > middle * WIDE_SPREAD_PERCENT;
   return isWide && lastPrice !== null && lastPrice >= bid && lastPrice <= ask ? lastPrice : middle;
 }
 
-/** The smallest of 1, 2, 5, 10, 20, 50 … ticks that is more than `least`. */
+/**
+ * The smallest of 1, 2, 5, 10, 20, 50 … ticks that is more than `least`.
+ * @param {bigint} least @param {bigint} tick
+ */
 function roundStep(least, tick) {
   for (let size = tick; ; size *= 10n) {
     const step = [size, 2n * size, 5n * size].find((each) => each > least);
@@ -173,19 +194,28 @@ function roundStep(least, tick) {
   }
 }
 
+/** @param {bigint} one @param {bigint} other */
 function larger(one, other) {
   return one > other ? one : other;
 }
 
+/** @param {LocalBook["bids"]} side */
 function accumulate(side) {
   let total = 0n;
   return side.prices.slice(0, MOST_LEVELS).map((price) => {
-    total += side.quantities.get(price);
+    total += side.quantityAt(price);
     return { price, total };
   });
 }
 
-/** A stepped area from the best price outwards, on to the chart's edge at `outer`. */
+/**
+ * A stepped area from the best price outwards, on to the chart's edge at `outer`.
+ * @param {CanvasRenderingContext2D} context
+ * @param {{x: number, y: number}[]} points
+ * @param {number} outer
+ * @param {number} bottom
+ * @param {string} colour
+ */
 function drawArea(context, points, outer, bottom, colour) {
   if (points.length === 0) return;
   const line = new Path2D();

@@ -8,23 +8,27 @@ const LEFT_OUT = 0.05;
 /**
  * The prices to show of `candles`, [low, high] pairs of floats: all, unless a few far ones would flatten the rest. `last` is
  * always shown. Returns {low, high}, null without candles.
+ * @param {number[][]} candles @param {number} last
  */
 export function frameCandles(candles, last) {
   if (candles.length === 0) return null;
   const lows = candles.map(([low]) => low).sort((one, other) => one - other);
   const highs = candles.map(([, high]) => high).sort((one, other) => one - other);
-  const all = { low: lows[0], high: highs.at(-1) };
+  const all = { low: lows[0], high: highs[highs.length - 1] };
   const count = Math.ceil(candles.length * LEFT_OUT);
   if (candles.length <= 2 * count) return all;
-  const middle = { low: Math.min(lows[count], last), high: Math.max(highs.at(-1 - count), last) };
+  const middle = { low: Math.min(lows[count], last), high: Math.max(highs[highs.length - 1 - count], last) };
   return all.high - all.low > FLATTENED * (middle.high - middle.low) ? middle : all;
 }
 
-/** How far from the middle a depth chart reaches: twice the distance of half of the prices. `distances` are in units. */
+/**
+ * How far from the middle a depth chart reaches: twice the distance of half of the prices. `distances` are in units.
+ * @param {bigint[]} distances
+ */
 export function frameDepth(distances) {
   if (distances.length === 0) return 0n;
   const sorted = [...distances].sort((one, other) => (one < other ? -1 : Number(one > other)));
   const typical = 2n * sorted[(sorted.length - 1) >> 1];
-  const furthest = sorted.at(-1);
+  const furthest = sorted[sorted.length - 1];
   return typical < furthest ? typical : furthest;
 }

@@ -6,6 +6,7 @@ const NAMES = ["text", "text-soft", "text-faint", "line", "line-strong", "surfac
 export function palette() {
   const probe = document.createElement("span");
   document.body.append(probe);
+  /** @type {Record<string, string>} */
   const colours = {};
   for (const name of NAMES) {
     probe.style.color = `var(--${name})`;
@@ -15,7 +16,10 @@ export function palette() {
   return colours;
 }
 
-/** The same colour, `alpha` opaque. */
+/**
+ * The same colour, `alpha` opaque.
+ * @param {string} colour @param {number} alpha
+ */
 export function faded(colour, alpha) {
   return colour.replace(/^rgb\((.*)\)$/, `rgba($1, ${alpha})`);
 }

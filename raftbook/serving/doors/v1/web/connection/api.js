@@ -10,6 +10,7 @@ const STEERING_TIMEOUT_S = 60;
 
 /** A node's refusal: `code` is stable, `message` is the node's own text, `key` is the one that was used, or null. */
 export class Refused extends Error {
+  /** @param {number} status @param {Partial<V1.Problem>} problem @param {Key | null} key */
   constructor(status, problem, key) {
     super(problem.detail ?? problem.title ?? `the node answered ${status}`);
     this.key = key;
@@ -20,18 +21,23 @@ export class Refused extends Error {
 
 export class Api {
   isSandbox = new Observable(false);
-  /** The header Raftbook-Sandbox of the first answer: how often the sandbox had been reset. */
+  /** The header Raftbook-Sandbox of the first answer: how often the sandbox had been reset. @type {string | null} */
   #resets = null;
   #isReloading = false;
   #nodes;
   #credentials;
 
+  /** @param {Nodes} nodes @param {Credentials} credentials */
   constructor(nodes, credentials) {
     this.#nodes = nodes;
     this.#credentials = credentials;
   }
 
-  /** {document, node, logIndex, nextCursor} of a GET. Raises Refused, or the last node's error where none of this cluster answers. */
+  /**
+   * {document, node, logIndex, nextCursor} of a GET. Raises Refused, or the last node's error where none of this cluster answers.
+   * @template {string} Target
+   * @param {Target} target @returns {Promise<Answer<Target>>}
+   */
   async get(target) {
     const { current, all } = this.#nodes;
     let failure = null;
@@ -47,7 +53,11 @@ export class Api {
     throw failure;
   }
 
-  /** The same from one node and no other. */
+  /**
+   * The same from one node and no other.
+   * @template {string} Target
+   * @param {ClusterNode} node @param {Target} target @returns {Promise<Answer<Target>>}
+   */
   async getFrom(node, target) {
     const { signs } = this.#credentials;
     if (signs && node.incarnation === null) await this.identify(node);
@@ -56,18 +66,27 @@ export class Api {
       return await this.#request(node, target);
     } catch (error) {
       // Nothing was taken. After a restart, or with another node at this address, a new signature is good.
-      const isOutdated = error.status === 401 && (node.incarnation !== signedFor || this.#credentials.mindClock(error.code));
+      const isOutdated = error instanceof Refused && error.status === 401 && (node.incarnation !== signedFor || this.#credentials.mindClock(error.code));
       if (!signs || !isOutdated) throw error;
       return this.#request(node, target);
     }
   }
 
-  /** Asks who answers at the node's address. This needs no key. Raises an error if it is not a node of this cluster. */
+  /**
+   * Asks who answers at the node's address. This needs no key. Raises an error if it is not a node of this cluster.
+   * @param {ClusterNode} node
+   */
   async identify(node) {
     await this.#fetch(node, "/healthz", {});
   }
 
-  /** The answer to a request under /sandbox. It goes to one node, once. Raises Refused, or an error if there is no answer. */
+  /**
+   * The answer to a request under /sandbox. It goes to one node, once. Raises Refused, or an error if there is no answer.
+   * @param {string} method
+   * @param {string} target
+   * @param {{over_s?: number, [field: string]: unknown}} [body]
+   * @returns {Promise<{killed?: string}>}
+   */
   async steer(method, target, body = {}) {
     const signal = AbortSignal.timeout(Math.ceil(STEERING_TIMEOUT_S + (body.over_s ?? 0)) * 1_000);
     const request = { method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body), signal };
@@ -76,7 +95,14 @@ export class Api {
     return response.json();
   }
 
-  /** The answer to a POST of the JSON text `body`. It goes to `node`, once. Raises Refused, or an error if there is no answer. */
+  /**
+   * The answer to a POST of the JSON text `body`. It goes to `node`, once. Raises Refused, or an error if there is no answer.
+   * @template {`/v1/commands${string}` | "/v1/roster"} Target
+   * @param {ClusterNode} node
+   * @param {Target} target
+   * @param {string} body
+   * @returns {Promise<Target extends "/v1/roster" ? V1.Roster : V1.Report[]>}
+   */
   async post(node, target, body) {
     const { key } = this.#credentials;
     const headers = { ...(await this.#credentials.headers(node.incarnation, "POST", target, body)), "Content-Type": "application/json" };
@@ -85,6 +111,10 @@ export class Api {
     return response.json();
   }
 
+  /**
+   * @template {string} Target
+   * @param {ClusterNode} node @param {Target} target @returns {Promise<Answer<Target>>}
+   */
   async #request(node, target) {
     const { key } = this.#credentials;
     const response = await this.#fetch(node, target, { headers: await this.#credentials.headers(node.incarnation, "GET", target) });
@@ -94,6 +124,7 @@ export class Api {
     return { document: await (isNote ? response.text() : response.json()), node, logIndex, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
   }
 
+  /** @param {ClusterNode} node @param {string} target @param {RequestInit} request */
   async #fetch(node, target, request) {
     const response = await fetch(node.url + target, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store", ...request });
     // The answers of /sandbox name no cluster.
@@ -109,6 +140,7 @@ export class Api {
   /**
    * After a reset, all ids and sequences begin again, so the page loads afresh. Until then this never returns: the old page
    * must not connect and send its commands again.
+   * @param {string | null} resets
    */
   async #noteResets(resets) {
     if (resets === null) return;
@@ -121,6 +153,7 @@ export class Api {
   }
 }
 
+/** @param {Response} response @returns {Promise<Partial<V1.Problem>>} */
 async function problemOf(response) {
   try {
     return await response.json();

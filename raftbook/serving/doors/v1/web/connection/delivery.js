@@ -14,6 +14,7 @@ const IN_DOUBT_CODES = new Set(["not_held", "internal_error", "outcome_unknown"]
 
 /** A command without a report: a node refused it, or no node answered in time. */
 export class NotTaken extends Error {
+  /** @param {string} code @param {string} detail @param {string | null} [field] */
   constructor(code, detail, field = null) {
     super(detail);
     this.code = code;
@@ -30,11 +31,15 @@ export class Delivery {
   isUnderWay = false;
   /** An earlier copy may have been executed. */
   #isInDoubt = false;
+  /** @type {V1.Problem | null} */
   #refusal = null;
   #refusedForRoom = 0;
   #expiresAt;
 
-  /** `nowMs` is that of `clusterClock`. */
+  /**
+   * `nowMs` is that of `clusterClock`.
+   * @param {Command} command @param {number} nowMs
+   */
   constructor(command, nowMs) {
     this.#expiresAt = nowMs + LIFETIME_MS;
     this.command = { ...command, not_after: BigInt(Math.round(this.#expiresAt)) * 1_000_000n };
@@ -44,11 +49,15 @@ export class Delivery {
     return REPEATABLE.has(this.command.op);
   }
 
+  /** @param {number} nowMs */
   isExpired(nowMs) {
     return nowMs >= this.#expiresAt;
   }
 
-  /** Whether a copy may be sent now. If not, and none is under way, `failure` says why it ended. */
+  /**
+   * Whether a copy may be sent now. If not, and none is under way, `failure` says why it ended.
+   * @param {number} nowMs
+   */
   maySend(nowMs) {
     return !this.isUnderWay && !this.isExpired(nowMs) && (this.mayBeRepeated || !this.#isInDoubt);
   }
@@ -67,6 +76,7 @@ export class Delivery {
   /**
    * A node's error about the copy under way. Returns what to do: `again` after a pause, `elsewhere` at another one of the
    * `nodeCount` nodes, or `end` it with `failure`.
+   * @param {V1.Problem} error @param {number} nodeCount
    */
   refused(error, nodeCount) {
     this.#refusal = error;

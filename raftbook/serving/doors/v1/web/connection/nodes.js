@@ -1,18 +1,21 @@
 // The nodes of the cluster as this page knows them, and which one it talks to.
 
-/**
- * A node is {id, url, incarnation, failures}. `incarnation` is the value of the header Raftbook-Node, such as n2.18f2: the id
- * and the start of the node. Signatures name it, so it is another one after each restart.
- */
 export class NodeList {
+  /** @type {ClusterNode[]} */
   #nodes;
+  /** @type {ClusterNode} */
   #current;
   #first;
+  /** @type {string | null} */
   #clusterId = null;
 
-  /** `origin` is where the page itself came from. GET /v1/cluster names the others. */
+  /**
+   * `origin` is where the page itself came from. GET /v1/cluster names the others.
+   * @param {string} origin
+   */
   constructor(origin) {
-    this.#first = this.#current = { id: null, url: origin, incarnation: null, failures: 0 };
+    this.#current = { id: null, url: origin, incarnation: null, failures: 0 };
+    this.#first = this.#current;
     this.#nodes = [this.#current];
   }
 
@@ -24,6 +27,7 @@ export class NodeList {
     return this.#current;
   }
 
+  /** @param {string} id */
   byId(id) {
     return this.#nodes.find((node) => node.id === id) ?? null;
   }
@@ -31,6 +35,7 @@ export class NodeList {
   /**
    * Whether an answer is from the cluster that the page shows: the first one that told its id. `clusterId` is null where the
    * answer has none. Marks a node of another cluster with `isForeign`.
+   * @param {ClusterNode} node @param {string | null} clusterId
    */
   belongs(node, clusterId) {
     this.#clusterId ??= clusterId;
@@ -38,7 +43,10 @@ export class NodeList {
     return clusterId === this.#clusterId;
   }
 
-  /** Notes who answered at the address of `node`; null where the answer does not say. */
+  /**
+   * Notes who answered at the address of `node`; null where the answer does not say.
+   * @param {ClusterNode} node @param {string | null} incarnation
+   */
   heard(node, incarnation) {
     if (incarnation === null) return;
     node.incarnation = incarnation;
@@ -48,6 +56,7 @@ export class NodeList {
   /**
    * Takes over the nodes of an answer to GET /v1/cluster. A known node keeps its URL, since the page may have been opened
    * under another name of it. Behind a proxy or a tunnel the page reaches no other address than its own, so it tries none.
+   * @param {V1.Peer[]} members
    */
   learn(members) {
     const origin = new URL(this.#first.url);
@@ -62,10 +71,12 @@ export class NodeList {
     if (!this.#nodes.includes(this.#current)) this.#nodes.unshift(this.#current);
   }
 
+  /** @param {ClusterNode} node */
   use(node) {
     this.#current = node;
   }
 
+  /** @param {ClusterNode} node */
   succeeded(node) {
     node.failures = 0;
   }
@@ -85,16 +96,19 @@ const LOOPBACK = /^(localhost|127\..*|\[::1\])$/;
 /**
  * Whether the page at `origin` came from the node at `address`. The node may have further names, but it has one port, and
  * only a page on the same machine reaches a loopback address.
+ * @param {URL} origin @param {string} address
  */
 function isServedAt(origin, address) {
   const node = new URL(`${origin.protocol}//${address}`);
   return node.port === origin.port && LOOPBACK.test(node.hostname) === LOOPBACK.test(origin.hostname);
 }
 
+/** @param {ClusterNode} node */
 export function streamUrl(node) {
   return `${node.url.replace(/^http/, "ws")}/v1/stream`;
 }
 
+/** @param {ClusterNode} node */
 export function nameOf(node) {
   return node.id ?? new URL(node.url).host;
 }

@@ -4,9 +4,14 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { Delivery } from "./delivery.js";
+import { messageOf } from "../basics/checks.js";
 import { toJson } from "../basics/format.js";
 import { nameOf, streamUrl } from "./nodes.js";
 import { Observable } from "../basics/observable.js";
+
+/** @typedef {{report: V1.Report, node: ClusterNode, elapsedMs: number, sent: number}} Delivered */
+/** @typedef {{id: number, delivery: Delivery, resolve(answer: Delivered): void, reject(error: Error): void, startedAt: number}} Pending */
+/** @typedef {V1.Problem & {request_id: string}} Refusal */
 
 /** It doubles with each round in which no node answered, so that a slow link gets through in the end. */
 const CONNECT_TIMEOUT_MS = 3_000;
@@ -35,34 +40,35 @@ const AUTHENTICATION_CODES = new Set([
   "replayed",
   "key_revoked",
 ]);
-/**
- * `state.value` is {phase, node, previous, reason, latencyMs, staleSince}. `staleSince` is null unless every node is cut off from
- * the majority; then prices may be out of date since that time in ns. phase is
- *   connecting   before the first connection
- *   live         connected, and subscribed to every feed
- *   moving       connecting to another node, or to the same one again
- *   locked       the node accepts no key, or not this one; `reason` is the code of its refusal
- */
+
 export class Stream {
-  state = new Observable({ phase: "connecting", node: null, previous: null, reason: null, latencyMs: null, staleSince: null });
+  state = new Observable(/** @type {StreamState} */ ({ phase: "connecting", node: null, previous: null, reason: null, latencyMs: null, staleSince: null }));
   #nodes;
   #api;
   #credentials;
   #onAccounts;
+  /** @type {WebSocket | null} */
   #socket = null;
+  /** @type {Map<string, Feed>} */
   #feeds = new Map();
+  /** @type {Map<number, Pending>} */
   #requests = new Map();
   #nextRequestId = 1;
   #attempts = 0;
   #heardAt = 0;
+  /** @type {number | null} */
   #pingSentAt = null;
-  #retryTimer = null;
+  /** @type {number | undefined} */
+  #retryTimer;
   #hasSignedAgain = false;
   #isAtStaleNode = false;
-  /** The nodes found to be cut off from the majority, since the last one that was not. */
+  /** The nodes found to be cut off from the majority, since the last one that was not. @type {Set<ClusterNode>} */
   #staleNodes = new Set();
 
-  /** `onAccounts(accounts)` gets the accounts of the key, `*` for all, before any feed is asked for. */
+  /**
+   * `onAccounts(accounts)` gets the accounts of the key, `*` for all, before any feed is asked for.
+   * @param {Nodes} nodes @param {Credentials} credentials @param {Api} api @param {(accounts: string[]) => void} onAccounts
+   */
   constructor(nodes, credentials, api, onAccounts) {
     this.#nodes = nodes;
     this.#credentials = credentials;
@@ -84,7 +90,10 @@ export class Stream {
     this.#connect();
   }
 
-  /** Goes on at `node`, or at the next one without it. `reason` says what is wrong with the present one, null if nothing is. */
+  /**
+   * Goes on at `node`, or at the next one without it. `reason` says what is wrong with the present one, null if nothing is.
+   * @param {string | null} reason @param {ClusterNode | null} [node]
+   */
   move(reason, node = null) {
     const previous = this.#nodes.current;
     this.#drop();
@@ -96,9 +105,14 @@ export class Stream {
   }
 
   /**
-   * Follows a feed until `unsubscribe`. `subscription` is {channel, symbol or account, interval_ms}; `model` has
-   * apply(message), which returns false for what does not follow, `position` and reset(). `changed()` is called after each
-   * message that was applied, `failed(code, detail)` where the node refuses the subscription.
+   * Follows a feed until `unsubscribe`. `changed` is called after each message that `model` has applied, and `failed` if the
+   * node refuses the subscription.
+   * @template {FeedMessage} Message
+   * @param {Subscription} subscription
+   * @param {Model<Message>} model
+   * @param {(message: Message) => void} changed
+   * @param {Feed["failed"]} [failed]
+   * @returns {Feed}
    */
   subscribe(subscription, model, changed, failed = () => {}) {
     const key = feedKey(subscription);
@@ -108,6 +122,7 @@ export class Stream {
     return feed;
   }
 
+  /** @param {Feed} feed */
   unsubscribe(feed) {
     if (this.#feeds.get(feed.key) !== feed) return;
     this.#feeds.delete(feed.key);
@@ -118,6 +133,7 @@ export class Stream {
   /**
    * Submits a command; {report, node, elapsedMs, sent}, where `sent` counts how often it was sent. Raises NotTaken.
    * A new order must have its client_order_id, by which the exchange knows a second copy of it.
+   * @param {Command} command @returns {Promise<Delivered>}
    */
   submit(command) {
     return new Promise((resolve, reject) => {
@@ -158,7 +174,10 @@ export class Stream {
     };
   }
 
-  /** Shows the key. The node may have restarted, even in another cluster, so it is asked who it is each time. */
+  /**
+   * Shows the key. The node may have restarted, even in another cluster, so it is asked who it is each time.
+   * @param {WebSocket} socket @param {ClusterNode} node
+   */
   async #introduce(socket, node) {
     try {
       await this.#api.identify(node);
@@ -168,7 +187,7 @@ export class Stream {
       if (introduction === null) this.#ready();
       else this.#send(introduction);
     } catch (error) {
-      if (socket === this.#socket) this.#lost(`could not be used (${error.message})`);
+      if (socket === this.#socket) this.#lost(`could not be used (${messageOf(error)})`);
     }
   }
 
@@ -183,6 +202,7 @@ export class Stream {
     this.#ping();
   }
 
+  /** @param {number} code */
   #closed(code) {
     if (code === NOT_AUTHENTICATED) {
       this.#lock(this.#credentials.key === null ? "unauthenticated" : "key_revoked");
@@ -196,6 +216,7 @@ export class Stream {
     }
   }
 
+  /** @param {string} reason @param {{stay?: boolean}} [options] */
   #lost(reason, { stay = false } = {}) {
     const previous = this.#nodes.current;
     this.#drop();
@@ -220,6 +241,7 @@ export class Stream {
     return Math.floor(this.#attempts / this.#nodes.all.length);
   }
 
+  /** @param {string} reason */
   #lock(reason) {
     this.#drop();
     this.#setState({ phase: "locked", reason, latencyMs: null });
@@ -255,6 +277,7 @@ export class Stream {
     this.#send({ op: "ping", request_id: "ping" });
   }
 
+  /** @param {Partial<StreamState>} change */
   #setState(change) {
     const unreachable = change.unreachable ?? false;
     this.state.set({ ...this.state.value, ...change, unreachable });
@@ -262,10 +285,12 @@ export class Stream {
 
   // --- Messages ------------------------------------------------------------------------------------------------------
 
+  /** @param {object} message */
   #send(message) {
     if (this.#socket?.readyState === WebSocket.OPEN) this.#socket.send(toJson(message));
   }
 
+  /** @param {any} message Parsed JSON. The method that takes it gives it its type. */
   #receive(message) {
     if (message.channel !== undefined) this.#feed(message);
     else if (message.report !== undefined || message.error !== undefined) this.#answer(message);
@@ -277,6 +302,7 @@ export class Stream {
     else if (message.type === "error") this.#refused(message);
   }
 
+  /** @param {{accounts?: string[]}} message */
   #authenticated({ accounts }) {
     // Older nodes do not say which accounts a key is for.
     if (accounts !== undefined) this.#onAccounts(accounts);
@@ -292,7 +318,10 @@ export class Stream {
     if (!this.#isAtStaleNode) this.#freshen();
   }
 
-  /** Moves to another node. If all are cut off, stays: old prices are better than none. */
+  /**
+   * Moves to another node. If all are cut off, stays: old prices are better than none.
+   * @param {number | null} since
+   */
   #leaveStaleNode(since) {
     const node = this.#nodes.current;
     this.#isAtStaleNode = true;
@@ -310,12 +339,14 @@ export class Stream {
     if (this.state.value.staleSince !== null) this.#setState({ staleSince: null });
   }
 
+  /** @param {Feed} feed */
   #ask(feed) {
     if (this.state.value.phase !== "live") return;
     const from_sequence = feed.model.position ?? undefined;
     this.#send({ op: "subscribe", ...feed.subscription, from_sequence, request_id: feed.key });
   }
 
+  /** @param {FeedMessage} message */
   #feed(message) {
     const feed = this.#feeds.get(feedKey(message));
     if (feed === undefined || message.type === "unsubscribed") return;
@@ -328,6 +359,7 @@ export class Stream {
     }
   }
 
+  /** @param {Refusal} message */
   #refused(message) {
     const feed = this.#feeds.get(message.request_id);
     if (AUTHENTICATION_CODES.has(message.code)) this.#keyRefused(message.code);
@@ -339,7 +371,10 @@ export class Stream {
     } else feed.failed(message.code, message.detail);
   }
 
-  /** Signs once more where a new signature may be good: another node answered, or this computer's clock is wrong. */
+  /**
+   * Signs once more where a new signature may be good: another node answered, or this computer's clock is wrong.
+   * @param {string} code
+   */
   #keyRefused(code) {
     const mayHelp = code === "signature_invalid" || this.#credentials.mindClock(code);
     if (!mayHelp || !this.#credentials.signs || this.#hasSignedAgain) {
@@ -347,10 +382,13 @@ export class Stream {
       return;
     }
     this.#hasSignedAgain = true;
-    this.#introduce(this.#socket, this.#nodes.current);
+    if (this.#socket !== null) this.#introduce(this.#socket, this.#nodes.current);
   }
 
-  /** Asks for the feed again, or shows the key again where that was refused. A new connection does both by itself. */
+  /**
+   * Asks for the feed again, or shows the key again where that was refused. A new connection does both by itself.
+   * @param {Feed | undefined} feed @param {number} pauseS
+   */
   #askLater(feed, pauseS) {
     const socket = this.#socket;
     setTimeout(() => {
@@ -363,6 +401,7 @@ export class Stream {
 
   // --- Commands ------------------------------------------------------------------------------------------------------
 
+  /** @param {Pending} request */
   #transmit(request) {
     if (this.state.value.phase !== "live" || this.#socket?.readyState !== WebSocket.OPEN) return;
     const { delivery } = request;
@@ -376,6 +415,7 @@ export class Stream {
     this.#send({ ...delivery.command, request_id: request.id, wait: "committed", wait_s });
   }
 
+  /** @param {{request_id: number} & ({report: V1.Report, error?: undefined} | {report?: undefined, error: V1.Problem})} message */
   #answer({ request_id: id, report, error }) {
     const request = this.#requests.get(id);
     if (request === undefined) return;
@@ -396,10 +436,12 @@ export class Stream {
     }
   }
 
+  /** @param {Pending} request @param {number} pauseMs */
   #transmitLater(request, pauseMs) {
     setTimeout(() => this.#requests.has(request.id) && this.#transmit(request), pauseMs);
   }
 
+  /** @param {Pending} request */
   #giveUp(request) {
     this.#requests.delete(request.id);
     request.reject(request.delivery.failure());
@@ -414,6 +456,7 @@ export class Stream {
   }
 }
 
+/** @param {Subscription} subscription */
 function feedKey({ channel, symbol, account }) {
   return `${channel}:${account ?? symbol}`;
 }

@@ -6,7 +6,10 @@ import { grouped, showCountdown } from "../basics/format.js";
 import { stepInWords } from "../basics/reasons.js";
 import { shorter } from "../trading/funds.js";
 
-/** `positions` as in trading/funds.js, or null. */
+/**
+ * `positions` as in trading/funds.js, or null.
+ * @param {Instrument} instrument @param {LocalBook} book @param {Positions | null} positions
+ */
 export function showAbout(instrument, book, positions) {
   const { nextStep: step, status } = instrument;
   const texts = {
@@ -19,8 +22,10 @@ export function showAbout(instrument, book, positions) {
   byId("about").hidden = Object.values(texts).every((text) => text === "");
 }
 
+/** @param {Instrument} instrument @param {bigint | null} result */
 function termsText(instrument, result) {
   if (!instrument.isContract) return "";
+  /** @param {bigint} units */
   const show = (units) => instrument.withQuote(instrument.showPrice(units));
   if (result !== null) {
     const answer = instrument.answerAt(result);
@@ -30,6 +35,7 @@ function termsText(instrument, result) {
   return instrument.isQuestion ? `The right answer pays ${show(instrument.width)}` : `Settles from ${instrument.showPrice(0n)} to ${show(instrument.width)}`;
 }
 
+/** @param {Instrument} instrument @param {Positions | null} positions */
 function positionText(instrument, positions) {
   if (positions === null || positions.position === null) return positions?.problem ?? "";
   const held = positions.of(instrument.symbol);

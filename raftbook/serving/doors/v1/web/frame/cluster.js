@@ -1,9 +1,11 @@
 // The cluster panel: who leads, how far each node is, whether all have the same history, and which one this page uses.
 
 import { compareDigests } from "./digests.js";
+import { known } from "../basics/checks.js";
 import { byId, element, setClass, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
-import { nameOf } from "../connection/nodes.js";
+
+/** @typedef {HTMLTableRowElement & {parts: Record<string, HTMLElement>, use: HTMLElement, here: HTMLElement}} Row */
 
 const INTERVAL_MS = 1_000;
 const DIGITS_SHOWN = 7;
@@ -11,7 +13,7 @@ const COMPARE_INTERVAL_MS = 4_000;
 /** The last comparison of digests is shown for this long while a node does not answer. */
 const STANDS_MS = 10_000;
 const WHY_HIDDEN = "Digests are shown only to keys for all accounts.";
-/** Part of a row, its label on a phone, and the class of its cell. */
+/** Part of a row, its label on a phone, and the class of its cell. @type {[string, string | null, string][]} */
 const COLUMNS = [
   ["role", null, "of-role"],
   ["term", "Term", "number"],
@@ -26,12 +28,16 @@ export class ClusterView {
   #nodes;
   #stream;
   #body = byId("node-rows");
+  /** @type {Map<string, Row>} */
   #rows = new Map();
   #askedAt = Number.NEGATIVE_INFINITY;
   #comparedAt = Number.NEGATIVE_INFINITY;
   #onAnswer;
 
-  /** `onAnswer(cluster, error)` gets each answer to GET /v1/cluster; null and the error where no node gave one. */
+  /**
+   * `onAnswer(cluster, error)` gets each answer to GET /v1/cluster; null and the error where no node gave one.
+   * @param {Api} api @param {Nodes} nodes @param {Stream} stream @param {(cluster: V1.Cluster | null, error: unknown) => void} onAnswer
+   */
   constructor(api, nodes, stream, onAnswer) {
     this.#api = api;
     this.#nodes = nodes;
@@ -53,7 +59,7 @@ export class ClusterView {
     try {
       answer = await this.#api.get("/v1/cluster");
     } catch (error) {
-      this.#showNobody(error);
+      this.#showNobody();
       this.#onAnswer(null, error);
       return;
     }
@@ -64,9 +70,14 @@ export class ClusterView {
     await this.#compare(cluster);
   }
 
+  /** @param {V1.Cluster} cluster */
   #show(cluster) {
     const ids = new Set(cluster.nodes.map(({ id }) => id));
-    for (const [id, row] of this.#rows) if (!ids.has(id)) (row.remove(), this.#rows.delete(id));
+    for (const [id, row] of this.#rows) {
+      if (ids.has(id)) continue;
+      row.remove();
+      this.#rows.delete(id);
+    }
     for (const member of cluster.nodes) {
       const row = this.#rows.get(member.id) ?? this.#addRow(member);
       row.toggleAttribute("data-down", !member.reachable);
@@ -74,33 +85,34 @@ export class ClusterView {
       const { parts } = row;
       setText(parts.role, role);
       setClass(parts.role, `role ${role === "leader" ? "leader" : role === "unreachable" ? "down" : ""}`);
-      for (const [name, value] of [["term", member.term], ["committed", member.commit_index], ["applied", member.applied_index], ["lag", member.lag]]) {
+      for (const [name, value] of Object.entries({ term: member.term, committed: member.commit_index, applied: member.applied_index, lag: member.lag })) {
         setText(parts[name], value === null ? "–" : grouped(value));
       }
     }
     this.#markCurrent();
   }
 
+  /** @param {V1.Peer} peer */
   #addRow({ id, api_address: address }) {
-    const row = element("tr", { "data-node": id });
+    /** @type {Row["parts"]} */
+    const parts = {};
+    const use = element("button", { type: "button", class: "quiet use-node", title: `Connect this page to ${id}` }, "Use");
+    const row = Object.assign(element("tr", { "data-node": id }), { parts, use, here: element("span", { class: "here" }, "This page") });
     const node = this.#nodes.byId(id);
     // Behind a proxy only the page's own address can be opened.
     const link = node === null ? element("span", { class: "node-address" }, address) : element("a", { class: "node-address", href: `${node.url}/`, title: `Open the page of ${id}` }, address);
     row.append(element("td", { class: "of-node" }, element("b", {}, id), link));
-    row.parts = {};
     for (const [name, label, className] of COLUMNS) {
       row.parts[name] = element("span", { class: name }, "–");
       row.append(element("td", { class: className, "data-label": label }, row.parts[name]));
     }
-    row.use = element("button", { type: "button", class: "quiet use-node", title: `Connect this page to ${id}` }, "Use");
     row.use.addEventListener("click", () => {
       const node = this.#nodes.byId(id);
       if (node !== null) this.#stream.move(null, node);
     });
-    row.here = element("span", { class: "here" }, "This page");
     row.append(element("td", { class: "number of-page" }, row.use, row.here));
     this.#rows.set(id, row);
-    const after = [...this.#body.children].find((other) => other.dataset.node > id);
+    const after = [...this.#body.rows].find((other) => known(other.dataset.node) > id);
     this.#body.insertBefore(row, after ?? null);
     return row;
   }
@@ -126,6 +138,7 @@ export class ClusterView {
   /**
    * Compares the digests of all nodes at one log index: equal digests mean equal histories. Each node is asked for its own, so
    * this is for a page that reaches them all, with a key for all accounts.
+   * @param {V1.Cluster} cluster
    */
   async #compare(cluster) {
     const up = cluster.nodes.filter((member) => member.reachable && member.applied_index !== null);
@@ -142,11 +155,11 @@ export class ClusterView {
     const isSeen = document.visibilityState === "visible" && this.#body.checkVisibility();
     if (!isSeen || performance.now() - this.#askedAt < COMPARE_INTERVAL_MS) return;
     this.#askedAt = performance.now();
-    const index = Math.min(...up.map((member) => member.applied_index));
+    const index = Math.min(...up.map((member) => known(member.applied_index)));
     const digests = await Promise.all(
       up.map(async ({ id }) => {
-        const answer = await this.#api.getFrom(this.#nodes.byId(id), `/v1/node?digest_at=${index}`).catch(() => null);
-        return { id, digest: answer?.document.digest_at.digest ?? null };
+        const answer = await this.#api.getFrom(known(this.#nodes.byId(id)), `/v1/node?digest_at=${index}`).catch(() => null);
+        return { id, digest: answer?.document.digest_at?.digest ?? null };
       }),
     );
     const result = compareDigests(index, digests);
@@ -162,6 +175,7 @@ export class ClusterView {
     else this.#showAgreement(result, `${up.length} of ${cluster.nodes.length} nodes answer`);
   }
 
+  /** @param {{state: string}} result @param {string} text */
   #showAgreement({ state }, text) {
     byId("agreement").dataset.state = state;
     setText(byId("agreement-text"), text);

@@ -3,6 +3,7 @@
 import { byId, element, setText } from "../basics/dom.js";
 import { parseKey } from "../connection/signing.js";
 
+/** @type {Record<string, string>} */
 const ROLE_WORDS = {
   read: "read only",
   trade: "can trade",
@@ -12,6 +13,7 @@ const ROLE_WORDS = {
 /**
  * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed()` is called after each change.
  * Returns a function that opens the dialog and shows a reason.
+ * @param {Credentials} credentials @param {{role: string, advice: string}} usual @param {() => void} changed
  */
 export function startKeyDialog(credentials, { role, advice }, changed) {
   const input = element("input", { id: "key-text", type: "password", placeholder: `rb_${role}_…`, autocomplete: "off", spellcheck: "false", "aria-describedby": "key-error" });

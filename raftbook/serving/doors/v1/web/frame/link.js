@@ -1,5 +1,6 @@
 // The link on a person's card: /#account=NAME&key=KEY. Browsers never send the fragment, so no server sees the key.
 
+import { known } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { parseKey } from "../connection/signing.js";
 
@@ -8,7 +9,10 @@ function fieldsOfLink() {
   return location.hash.includes("=") && (fields.has("key") || fields.has("account")) ? fields : null;
 }
 
-/** Uses the key of the link, and removes it from the address bar. Returns the account of the link, or null. */
+/**
+ * Uses the key of the link, and removes it from the address bar. Returns the account of the link, or null.
+ * @param {Credentials} credentials
+ */
 export function takeLink(credentials) {
   // A link that is opened in this tab changes only the fragment.
   addEventListener("hashchange", () => fieldsOfLink() !== null && location.reload());
@@ -16,7 +20,7 @@ export function takeLink(credentials) {
   if (fields === null) return null;
   history.replaceState(null, "", location.pathname + location.search);
   if (fields.has("key")) {
-    const key = parseKey(fields.get("key"));
+    const key = parseKey(fields.get("key") ?? "");
     if (key === null) {
       ask("The key in this link is incomplete. Scan the code again, or copy the whole link.", { Close: () => {} });
       return null;
@@ -29,7 +33,10 @@ export function takeLink(credentials) {
   return fields.get("account");
 }
 
-/** Shows a bar that leaves the page usable. `answers` has an action for each button; the last one stands out. */
+/**
+ * Shows a bar that leaves the page usable. `answers` has an action for each button; the last one stands out.
+ * @param {string} text @param {Actions} answers
+ */
 function ask(text, answers) {
   const bar = element("div", { class: "link-bar", role: "status" }, element("p", {}, text));
   for (const [label, act] of Object.entries(answers)) {
@@ -40,6 +47,6 @@ function ask(text, answers) {
     });
     bar.append(button);
   }
-  bar.lastChild.className = "primary";
+  known(bar.lastElementChild).className = "primary";
   document.body.append(bar);
 }

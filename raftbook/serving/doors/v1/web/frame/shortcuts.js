@@ -2,7 +2,7 @@
 
 import { byId, element } from "../basics/dom.js";
 
-/** `actions`: name → function, for the names below. */
+/** The keys, the name of their action, and its text in the help. @type {[string[], string, string][]} */
 const SHORTCUTS = [
   [["b"], "buy", "Buy"],
   [["s"], "sell", "Sell"],
@@ -16,12 +16,14 @@ const SHORTCUTS = [
   [["t"], "theme", "Dark or light colors"],
   [["?"], "help", "This list"],
 ];
+/** @type {[string[], string][]} */
 const IN_FIELDS = [
   [["↑", "↓"], "In a field: one step up or down, with Shift ten"],
   [["Enter"], "In a field: send the order"],
   [["Esc"], "Leave the field"],
 ];
 
+/** @param {Actions} actions */
 export function startShortcuts(actions) {
   const list = byId("shortcuts");
   for (const [keys, , text] of SHORTCUTS) list.append(...entry(keys, text));
@@ -29,9 +31,10 @@ export function startShortcuts(actions) {
   const byKey = new Map(SHORTCUTS.map(([[key], name]) => [key, actions[name]]));
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]") !== null) return;
-    const typing = event.target.matches("select, input:not([type=radio], [type=checkbox])");
-    if (event.key === "Escape" && typing) event.target.blur();
-    if (typing) return;
+    if (event.target instanceof HTMLElement && event.target.matches("select, input:not([type=radio], [type=checkbox])")) {
+      if (event.key === "Escape") event.target.blur();
+      return;
+    }
     const action = byKey.get(event.key);
     if (action === undefined) return;
     event.preventDefault();
@@ -39,6 +42,7 @@ export function startShortcuts(actions) {
   });
 }
 
+/** @param {string[]} keys @param {string} text */
 function entry(keys, text) {
   return [element("dt", {}, ...keys.map((key) => element("kbd", {}, key))), element("dd", {}, text)];
 }

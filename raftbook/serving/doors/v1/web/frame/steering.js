@@ -2,12 +2,16 @@
 
 import { Refused } from "../connection/api.js";
 import { isConfirmed } from "./confirmation.js";
-import { byId, element, setText } from "../basics/dom.js";
+import { known } from "../basics/checks.js";
+import { allOf, byId, element, setText } from "../basics/dom.js";
 import { checkPrice } from "../trading/order_check.js";
 import { toast } from "../basics/toasts.js";
 
 const INTERVAL_MS = 2_000;
-/** The kinds of faults (sandbox/faults.py), and the fields that the form offers for each. `seconds` is the label. */
+/**
+ * The kinds of faults (sandbox/faults.py), and the fields that the form offers for each. `seconds` is the label.
+ * @type {Record<string, {name: string, meetsRequests?: boolean, seconds?: string}>}
+ */
 const FAULTS = {
   lost_answer: { name: "Lost answer", meetsRequests: true },
   unavailable: { name: "Unavailable", meetsRequests: true },
@@ -21,19 +25,25 @@ const FAULTS = {
 
 export class Steering {
   #api;
+  /** @type {Instrument | null} */
   #instrument = null;
+  /** @type {LocalBook | null} */
   #book = null;
   #priceForm = byId("steer-price");
   #faultForm = byId("steer-fault");
   /** Counts the questions, so that a late answer does not replace a newer one. */
   #asked = 0;
 
-  /** The panel stays hidden, and asks nothing, unless a node says that it belongs to a sandbox. */
+  /**
+   * The panel stays hidden, and asks nothing, unless a node says that it belongs to a sandbox.
+   * @param {Api} api
+   */
   constructor(api) {
     this.#api = api;
     api.isSandbox.subscribe((isSandbox) => isSandbox && this.#start());
   }
 
+  /** @param {Instrument} instrument @param {LocalBook} book */
   show(instrument, book) {
     if (instrument !== this.#instrument) this.#priceForm.elements.price.value = "";
     this.#instrument = instrument;
@@ -43,16 +53,16 @@ export class Steering {
 
   async #start() {
     document.body.toggleAttribute("data-sandbox", true);
-    for (const each of document.querySelectorAll(".sandbox-panel, .bottom-tabs [data-tab=sandbox]")) each.hidden = false;
+    for (const each of allOf(".sandbox-panel, .bottom-tabs [data-tab=sandbox]")) each.hidden = false;
     const { kind } = this.#faultForm.elements;
     kind.append(...Object.entries(FAULTS).map(([value, { name }]) => element("option", { value }, name)));
     kind.addEventListener("change", () => this.#offerFields());
     this.#offerFields();
     for (const form of [this.#priceForm, this.#faultForm]) form.addEventListener("submit", (event) => event.preventDefault());
-    this.#priceForm.addEventListener("submit", ({ submitter }) => this.#move(submitter));
-    this.#faultForm.addEventListener("submit", ({ submitter }) => this.#fail(submitter));
-    byId("end-faults").addEventListener("click", ({ target }) => this.#steer(target, "Faults not ended", "DELETE", "faults"));
-    byId("reset-sandbox").addEventListener("click", ({ target }) => this.#reset(target));
+    this.#priceForm.addEventListener("submit", ({ submitter }) => submitter instanceof HTMLButtonElement && this.#move(submitter));
+    this.#faultForm.addEventListener("submit", ({ submitter }) => submitter instanceof HTMLButtonElement && this.#fail(submitter));
+    byId("end-faults").addEventListener("click", () => this.#steer(byId("end-faults"), "Faults not ended", "DELETE", "faults"));
+    byId("reset-sandbox").addEventListener("click", () => this.#reset(byId("reset-sandbox")));
     for (;;) {
       if (!document.hidden) await this.#load();
       await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
@@ -68,7 +78,7 @@ export class Steering {
     setText(byId("sandbox-seed"), `seed ${seed}${still ? ", still" : ""}`);
     setText(byId("waiting-faults"), faults.length === 0 ? "No faults are waiting" : `Waiting: ${faults.map(describeFault).join(", ")}`);
     byId("waiting-faults").toggleAttribute("data-any", faults.length > 0);
-    this.#faultForm.querySelector("[value=kill_leader]").disabled = urls.length === 1;
+    known(this.#faultForm.querySelector("[value=kill_leader]")).toggleAttribute("disabled", urls.length === 1);
   }
 
   #offerFields() {
@@ -79,17 +89,21 @@ export class Steering {
     setText(byId("fault-seconds"), fault.seconds ?? "");
   }
 
-  /** A button with `data-percent` starts from the last price. The other one takes the typed price. */
+  /**
+   * A button with `data-percent` starts from the last price. The other one takes the typed price.
+   * @param {HTMLButtonElement} button
+   */
   async #move(button) {
     const instrument = this.#instrument;
     if (instrument === null) return;
     const { price, over_s: over } = this.#priceForm.elements;
-    const { lastPrice } = this.#book;
+    const { lastPrice } = known(this.#book);
     if (button.dataset.percent !== undefined) {
       if (lastPrice === null) return toast("bad", "Price not moved", `${instrument.symbol} has not traded yet. Enter a price.`);
       const units = (lastPrice * (100n + BigInt(button.dataset.percent))) / 100n;
       price.value = instrument.price(units - (units % instrument.tick));
     }
+    /** @type {Errors} */
     const errors = {};
     const units = checkPrice(price.value, instrument, "price", errors);
     if (units === null) return toast("bad", "Price not moved", errors.price);
@@ -98,6 +112,7 @@ export class Steering {
     toast("plain", `${instrument.symbol} moved`, `to ${instrument.withQuote(instrument.showPrice(units))}`);
   }
 
+  /** @param {HTMLButtonElement} button */
   async #fail(button) {
     const { kind, path, count, seconds } = this.#faultForm.elements;
     const fault = { kind: kind.value, path: (!path.disabled && path.value.trim()) || undefined, count: numberIn(count), seconds: numberIn(seconds) };
@@ -107,13 +122,21 @@ export class Steering {
     toast("wait", fault.kind === "disconnect" ? "All connections were closed" : `The leader ${answer.killed} was killed`);
   }
 
+  /** @param {HTMLButtonElement} button */
   async #reset(button) {
     const text = "The orders, balances and trades of all accounts will be as at the start.";
     if (!(await isConfirmed({ title: "Reset the sandbox?", text, yes: "Reset", no: "Keep it" }))) return;
     await this.#steer(button, "Not reset", "POST", "reset");
   }
 
-  /** The answer, or null after a notice. The buttons beside `button` wait meanwhile. `refused` is the title of a refusal. */
+  /**
+   * The answer, or null after a notice. The buttons beside `button` wait meanwhile. `refused` is the title of a refusal.
+   * @param {HTMLButtonElement} button
+   * @param {string} refused
+   * @param {string} method
+   * @param {string} path
+   * @param {Record<string, unknown>} [body]
+   */
   async #steer(button, refused, method, path, body) {
     const buttons = button.form?.querySelectorAll("button") ?? [button];
     for (const each of buttons) each.disabled = true;
@@ -130,12 +153,18 @@ export class Steering {
   }
 }
 
-/** Undefined for a field that is empty or not offered. The browser has checked the others. */
+/**
+ * Undefined for a field that is empty or not offered. The browser has checked the others.
+ * @param {HTMLInputElement} input
+ */
 function numberIn(input) {
   return input.disabled || input.value === "" ? undefined : input.valueAsNumber;
 }
 
-/** Such as: 2 × delay (1.5 s) at /order. */
+/**
+ * Such as: 2 × delay (1.5 s) at /order.
+ * @param {Fault} fault
+ */
 function describeFault({ kind, path, count, seconds }) {
   const name = FAULTS[kind].name.toLowerCase();
   return [count && `${count} ×`, name, seconds && `(${seconds} s)`, path && `at ${path}`].filter(Boolean).join(" ");

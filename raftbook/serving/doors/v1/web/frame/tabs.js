@@ -1,9 +1,10 @@
 // The tabs of a phone, which shows one view at a time. A wide screen shows all panels.
 
-import { byId } from "../basics/dom.js";
+import { allOf } from "../basics/dom.js";
 
 export function startTabs() {
-  const buttons = [...byId("bottom-tabs").children];
+  const buttons = allOf("#bottom-tabs > *");
+  /** @param {string | undefined} name */
   const show = (name) => {
     document.body.dataset.tab = name;
     for (const button of buttons) {

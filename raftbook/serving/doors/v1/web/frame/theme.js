@@ -4,7 +4,10 @@ import { byId } from "../basics/dom.js";
 
 const STORED_AS = "raftbook.theme";
 
-/** `changed()` is called after each change. */
+/**
+ * `changed()` is called after each change.
+ * @param {() => void} changed
+ */
 export function startTheme(changed) {
   const root = document.documentElement;
   const system = matchMedia("(prefers-color-scheme: dark)");

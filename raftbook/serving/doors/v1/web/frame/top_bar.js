@@ -1,40 +1,52 @@
 // The top bar: the last price, the day so far, the market's status, and the connection.
 
 import { clusterClock } from "../basics/cluster_clock.js";
+import { known } from "../basics/checks.js";
 import { byId, setClass, setText } from "../basics/dom.js";
-import { classOfChange, parseUnits, showCompact, showTime } from "../basics/format.js";
+import { classOfChange, showCompact, showTime, unitsOf } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
 import { keyProblem, STATUS_WORDS } from "../basics/reasons.js";
 
 const DAY_S = 86_400;
 
 export class TopBar {
+  /** @type {Candle | null} */
   #day = null;
+  /** @type {Instrument | null} */
   #instrument = null;
 
-  /** `day` is the candle of the last day with a trade, null before the first one. It counts only if that day is today. */
+  /**
+   * `day` is the candle of the last day with a trade, null before the first one. It counts only if that day is today.
+   * @param {Instrument} instrument @param {Candle | null} day
+   */
   showDay(instrument, day) {
     this.#instrument = instrument;
     this.#day = day !== null && day.start + DAY_S > clusterClock.now() / 1_000 ? day : null;
     this.#render(day?.close ?? null, 0);
   }
 
-  /** `direction` is above zero where the price rose against the trade before. */
+  /**
+   * `direction` is above zero where the price rose against the trade before.
+   * @param {bigint} price @param {number} direction
+   */
   showTrade(price, direction) {
     this.#render(price, direction);
   }
 
+  /** @param {Status} status */
   showStatus(status) {
     const pill = byId("status");
-    pill.hidden = status === null || status === undefined;
-    pill.dataset.status = status ?? "";
-    setText(pill, STATUS_WORDS[status] ?? status ?? "");
+    pill.hidden = false;
+    pill.dataset.status = status;
+    setText(pill, STATUS_WORDS[status] ?? status);
   }
 
+  /** @param {bigint | null} price @param {number} direction */
   #render(price, direction) {
     const instrument = this.#instrument;
     if (instrument === null) return;
     const day = this.#day;
+    /** @param {bigint | null | undefined} units */
     const show = (units) => (units === null || units === undefined ? "–" : instrument.showPrice(units));
     setText(byId("quote-last"), show(price));
     setClass(byId("quote-last"), `quote-last ${direction > 0 ? "buy-text" : direction < 0 ? "sell-text" : ""}`);
@@ -48,10 +60,13 @@ export class TopBar {
   }
 }
 
-/** Shows the connection. Returns the text of the banner, null where all is well. */
+/**
+ * Shows the connection. Returns the text of the banner, null where all is well.
+ * @param {StreamState} streamState @param {Nodes} nodes @param {number} underWay @param {Key | null} key
+ */
 export function showConnection({ phase, node, reason, latencyMs, staleSince, unreachable }, nodes, underWay, key) {
   const pill = byId("connection");
-  const name = nameOf(phase === "live" ? node : nodes.current);
+  const name = nameOf(phase === "live" ? known(node) : nodes.current);
   pill.dataset.phase = unreachable ? "unreachable" : phase;
   const texts = {
     connecting: `Connecting to ${name}`,
@@ -72,11 +87,14 @@ export function showConnection({ phase, node, reason, latencyMs, staleSince, unr
   return null;
 }
 
-/** The text of the banner about an auction, null where there is none. */
+/**
+ * The text of the banner about an auction, null where there is none.
+ * @param {Instrument} instrument @param {LocalBook} localBook
+ */
 export function auctionText(instrument, { status, indication }) {
   if (status !== "auction") return null;
   if (indication?.price === undefined) return "Auction: orders are collected and trade later, at one price. There is no price yet.";
-  const imbalance = parseUnits(indication.imbalance_quantity, instrument.quantityDecimals);
+  const imbalance = unitsOf(indication.imbalance_quantity, instrument.quantityDecimals);
   const left = imbalance === 0n ? "" : `, with ${instrument.showQuantity(imbalance)} more to ${indication.imbalance_side}`;
   return `Auction: ${indication.quantity} would trade at ${indication.price} now${left}.`;
 }

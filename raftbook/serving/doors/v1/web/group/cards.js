@@ -5,7 +5,10 @@ import { encode } from "../vendor/uqr-0.1.3.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** `key` is the text of the person's key, or undefined on an exchange without keys. */
+/**
+ * `key` is the text of the person's key, or undefined on an exchange without keys.
+ * @param {V1.Person} person @param {string | undefined} key @param {string} origin
+ */
 export function card({ name, detail, account }, key, origin) {
   const link = `${origin}/#${new URLSearchParams(key === undefined ? { account } : { account, key })}`;
   const words = [
@@ -18,6 +21,7 @@ export function card({ name, detail, account }, key, origin) {
   return element("article", {}, codeOf(link), element("div", {}, ...words));
 }
 
+/** @param {string} link */
 function codeOf(link) {
   // Any mask suits a random key. The search for the best one takes most of the time.
   const { size, data } = encode(link, { ecc: "M", border: 4, maskPattern: 2 });

@@ -3,9 +3,13 @@
 import { card } from "./cards.js";
 import { keysOf } from "./keys.js";
 import { button, counted, panel, Table } from "../admin/parts.js";
+import { messageOf } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { inWords, sentence } from "../basics/reasons.js";
+
+/** @typedef {V1.Person & {key?: import("./keys.js").GroupKey}} Member */
+/** @typedef {{line: number, command: Command, deposit?: V1.RosterDeposit}} Work */
 
 const KEY_WORDS = { new: "new", exists: "exists", foreign: "made with another admin key" };
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
@@ -13,19 +17,22 @@ const LARGEST_FILE_BYTES = 3_000_000;
 /** After these refusals, the reference of a deposit is used up, and every import has the same reference. */
 const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range"]);
 
+/** @param {Venue} venue @param {Credentials} credentials @returns {View} */
 export function groupView(venue, credentials) {
   const file = element("input", { type: "file", name: "roster" });
   const deposits = element("input", { name: "deposits", placeholder: "1000USD 10ACME", spellcheck: "false", autocapitalize: "off" });
   const address = element("input", { name: "address", value: location.origin, spellcheck: "false", autocapitalize: "off" });
+  /** @param {string} label @param {string} hint @param {HTMLElement} input */
   const entry = (label, hint, input) => element("label", { class: "entry" }, element("span", {}, label, element("small", {}, hint)), input);
   const form = element("div", { class: "roster" }, entry("Roster", "CSV or a workbook", file), entry("For everybody", "optional", deposits), entry("Address of the trading page", "for the links", address));
   const report = element("p", { class: "roster-report", role: "status" });
+  /** @type {Table<Member>} */
   const table = new Table({
     columns: [
       { title: "Name", cell: ({ name }) => element("bdi", {}, name) },
       { title: "Account", cell: ({ account }) => account },
       { title: "Deposits", cell: (person) => person.deposits.map(({ amount, asset, is_done }) => `${grouped(amount)} ${asset}${is_done ? " (before)" : ""}`).join(", ") },
-      { title: "Key", cell: ({ key }) => KEY_WORDS[key?.state] ?? "none" },
+      { title: "Key", cell: ({ key }) => (key === undefined ? "none" : KEY_WORDS[key.state]) },
     ],
     key: ({ account }) => account,
     empty: "Choose a list with a column such as name or email. The exchange does not store the names.",
@@ -34,6 +41,7 @@ export function groupView(venue, credentials) {
   const cardsPanel = panel("Cards", [button("Print", () => print(), "primary")], cards);
   let isBusy = false;
 
+  /** @param {NoticeKind} kind @param {...string} lines */
   const tell = (kind, ...lines) => {
     report.dataset.kind = kind;
     setText(report, lines.map(sentence).join("\n"));
@@ -44,14 +52,17 @@ export function groupView(venue, credentials) {
     cards.replaceChildren();
     cardsPanel.hidden = true;
   };
-  /** An import reads the roster again, so that it adds only what is missing at that moment. */
+  /**
+   * An import reads the roster again, so that it adds only what is missing at that moment.
+   * @param {boolean} isForReal
+   */
   const run = async (isForReal) => {
     if (isBusy) return;
     isBusy = form.inert = true;
     clear();
     try {
       const page = pageOf(address.value);
-      const { people, notes } = await plan(venue, credentials.key, file.files[0], deposits.value);
+      const { people, notes } = await plan(venue, credentials.key, file.files?.[0], deposits.value);
       const work = people.flatMap(workFor);
       table.show(people);
       if (isForReal) await send(venue, work).finally(() => table.show(people));
@@ -62,7 +73,7 @@ export function groupView(venue, credentials) {
       if (isForReal) cards.append(...people.filter(({ key }) => key?.state !== "foreign").map((person) => card(person, person.key?.text, page.origin)));
       cardsPanel.hidden = cards.childElementCount === 0;
     } catch (error) {
-      tell("bad", ...error.message.split("\n"));
+      tell("bad", ...messageOf(error).split("\n"));
     }
     isBusy = form.inert = false;
   };
@@ -72,13 +83,21 @@ export function groupView(venue, credentials) {
   return { panels: [panel("Group", tools, form, report, table.node), cardsPanel], refresh: () => {} };
 }
 
+/** @param {string} text */
 function pageOf(text) {
   const page = URL.canParse(text) ? new URL(text) : null;
   if (page?.protocol === "https:" || (page?.protocol === "http:" && LOOPBACK.test(page.hostname))) return page;
   throw new Error("write an address such as https://exchange.example.com; on other machines, browsers sign with a key only over https");
 }
 
-/** The people of the roster, each with a `key` if an admin key is in use. This changes nothing. */
+/**
+ * The people of the roster, each with a `key` if an admin key is in use. This changes nothing.
+ * @param {Venue} venue
+ * @param {Key | null} admin
+ * @param {File | undefined} file
+ * @param {string} deposits
+ * @returns {Promise<{people: Member[], notes: string[]}>}
+ */
 async function plan(venue, admin, file, deposits) {
   if (file === undefined) throw new Error("choose the file of a roster first");
   if (file.size > LARGEST_FILE_BYTES) throw new Error("this file is too large for a roster; save its sheet as CSV");
@@ -90,36 +109,45 @@ async function plan(venue, admin, file, deposits) {
   const amounts = deposits.trim().split(/(?<=[A-Za-z]\d*)[\s,;]+/).filter(Boolean);
   const { document: listed, node } = await venue.api.get("/v1/keys?consistency=linearizable");
   const { people, notes } = await venue.api.post(node, "/v1/roster", JSON.stringify({ file: encoded, deposits: amounts }));
-  const keys = admin === null ? new Map() : await keysOf(people, admin, listed);
-  return { people: people.map((person) => ({ ...person, key: keys.get(person.account) })), notes };
+  const keys = admin === null ? null : await keysOf(people, admin, listed);
+  return { people: people.map((person) => ({ ...person, key: keys?.get(person.account) })), notes };
 }
 
-/** What a person lacks, each as {line, command}, and with the `deposit` of the roster if it is one. */
+/**
+ * What a person lacks, each as {line, command}, and with the `deposit` of the roster if it is one.
+ * @param {Member} member @returns {Work[]}
+ */
 function workFor({ line, account, key, deposits }) {
+  /** @param {V1.RosterDeposit} rosterDeposit @returns {Command} */
   const commandOf = ({ asset, amount, reference }) => ({ op: "deposit", account, asset, amount, reference });
   const missing = deposits.filter(({ is_done }) => !is_done).map((deposit) => ({ line, command: commandOf(deposit), deposit }));
-  return key?.state === "new" ? [{ line, command: key.command }, ...missing] : missing;
+  return key?.command !== undefined ? [{ line, command: key.command }, ...missing] : missing;
 }
 
-/** Marks a deposit as done if another import made it first. */
+/**
+ * Marks a deposit as done if another import made it first.
+ * @param {Venue} venue @param {Work[]} work
+ */
 async function send(venue, work) {
   const reports = await venue.submit(work.map(({ command }) => command));
-  reports.forEach(({ status, events }, index) => {
-    if (status === "accepted" && events.some((event) => event.duplicate)) work[index].deposit.is_done = true;
+  reports.forEach(({ status, events = [] }, index) => {
+    const { deposit } = work[index];
+    if (deposit !== undefined && status === "accepted" && events.some((event) => "duplicate" in event)) deposit.is_done = true;
   });
   const first = reports.findIndex(({ status }) => status !== "accepted");
   if (first === -1) return;
   const { detail, reason } = reports[first];
   const { line, deposit } = work[first];
   const advice =
-    deposit !== undefined && FINAL_REASONS.has(reason)
+    deposit !== undefined && FINAL_REASONS.has(reason ?? "")
       ? `No import can make this deposit any more. Give this person 0 in a column ${deposit.asset} of the roster, import again, and make the deposit under Accounts`
       : "Import again: that adds only what is missing";
   throw new Error(`The import is incomplete\nLine ${line}: ${detail ?? inWords(reason)}\n${advice}`);
 }
 
+/** @param {Member[]} people @param {URL} page */
 function warnings(people, page) {
-  const lines = people.filter(({ key }) => key?.state === "foreign").map(({ account, key }) => `no card for ${account}: import with the admin key that made its key, or revoke ${key.keyId} first`);
+  const lines = people.filter(({ key }) => key?.state === "foreign").map(({ account, key }) => `no card for ${account}: import with the admin key that made its key, or revoke ${key?.keyId} first`);
   if (people[0].key === undefined) lines.push("the cards have no keys, since no admin key is in use; everybody can trade for every account");
   if (LOOPBACK.test(page.hostname)) lines.push(`the links lead to ${page.origin}, which only this machine can reach`);
   return lines;

@@ -22,7 +22,7 @@ const api = new Api(new NodeList(location.origin), credentials);
 const asked = new URLSearchParams(location.search);
 const asset = asked.get("in") ?? asked.get("asset");
 const openKeyDialog = startKeyDialog(credentials, KEY, load);
-/** The dialog opens once for each key that is refused. */
+/** The dialog opens once for each key that is refused. @type {Key | null | undefined} */
 let refusedKey;
 
 async function load() {
@@ -34,7 +34,7 @@ async function load() {
     else if (error.status === 401) problem = keyProblem(error.code, error.key);
     else if (error.code === "malformed" && asset === null) problem = "The markets have no common asset. Add one to the address, such as /ranking?in=USD";
     else problem = error.message;
-    if (error.status === 401 && error.key === credentials.key && refusedKey !== error.key) {
+    if (error instanceof Refused && error.status === 401 && error.key === credentials.key && refusedKey !== error.key) {
       refusedKey = error.key;
       openKeyDialog(problem);
     }
@@ -44,10 +44,11 @@ async function load() {
   byId("tables").classList.toggle("stale", problem !== "");
 }
 
+/** @param {V1.Ranking} ranking */
 function show({ asset, ranked_by, accounts, warnings }) {
   setText(byId("about"), `by ${ranked_by}, in ${asset} · ${grouped(accounts.length)} ${accounts.length === 1 ? "account" : "accounts"}`);
   const texts = withoutNeedlessZeros(accounts);
-  const lastRank = accounts.at(-1)?.rank;
+  const lastRank = accounts.at(-1)?.rank ?? 0;
   const tables = [];
   for (let start = 0; start < accounts.length; start += ROWS_PER_TABLE) {
     const head = element("tr", {}, ...["#", "Account", "Value", "Profit"].map((name) => element("th", { class: name.toLowerCase(), scope: "col" }, name)));
@@ -58,13 +59,18 @@ function show({ asset, ranked_by, accounts, warnings }) {
   byId("warnings").replaceChildren(...warnings.map((warning) => element("p", {}, `${warning}.`)));
 }
 
-/** Returns a function that writes an amount with as many decimals as any amount needs, and at least two if it has them. */
+/**
+ * Returns a function that writes an amount with as many decimals as any amount needs, and at least two if it has them.
+ * @param {V1.Standing[]} accounts @returns {(amount: string) => string}
+ */
 function withoutNeedlessZeros(accounts) {
+  /** @param {string | null} amount */
   const needed = (amount) => (amount?.split(".")[1] ?? "").replace(/0+$/, "").length;
   const decimals = accounts.reduce((most, { value, profit }) => Math.max(most, needed(value), needed(profit)), 2);
   return (amount) => grouped(amount.replace(new RegExp(`(\\.\\d{${decimals}})\\d+`), "$1")).replace("-", "−");
 }
 
+/** @param {V1.Standing} standing @param {(amount: string) => string} text @param {number} lastRank */
 function row({ rank, account, value, profit, unpriced }, text, lastRank) {
   const [name, tag = ""] = account.split(TAG);
   const sign = profit === null || !/[1-9]/.test(profit) ? "none" : profit.startsWith("-") ? "loss" : "gain";

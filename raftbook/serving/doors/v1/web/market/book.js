@@ -1,19 +1,25 @@
 // A local copy of one order book, by price level. Sequence numbers show whether an update is missing.
 
-import { parseUnits } from "../basics/format.js";
+import { unitsOf } from "../basics/format.js";
 import { follows } from "./sequence.js";
 
 /** One side: prices in order, best first, and the quantity at each. Finding a price costs O(log n). */
 class BookSide {
+  /** @type {bigint[]} */
   prices = [];
+  /** @type {Map<bigint, bigint>} */
   quantities = new Map();
   #comesBefore;
 
+  /** @param {(one: bigint, other: bigint) => boolean} comesBefore */
   constructor(comesBefore) {
     this.#comesBefore = comesBefore;
   }
 
-  /** `quantity` is absolute; 0 means that the level is gone. */
+  /**
+   * `quantity` is absolute; 0 means that the level is gone.
+   * @param {bigint} price @param {bigint} quantity
+   */
   set(price, quantity) {
     const known = this.quantities.has(price);
     if (quantity === 0n) {
@@ -25,15 +31,25 @@ class BookSide {
     this.quantities.set(price, quantity);
   }
 
+  /**
+   * The quantity at a price; 0 if there is no such level.
+   * @param {bigint} price
+   */
+  quantityAt(price) {
+    return this.quantities.get(price) ?? 0n;
+  }
+
   clear() {
     this.prices = [];
     this.quantities.clear();
   }
 
+  /** @returns {bigint | null} */
   get best() {
     return this.prices[0] ?? null;
   }
 
+  /** @param {bigint} price */
   #position(price) {
     let low = 0;
     let high = this.prices.length;
@@ -49,15 +65,19 @@ class BookSide {
 export class LocalBook {
   bids = new BookSide((one, other) => one > other);
   asks = new BookSide((one, other) => one < other);
-  /** The last sequence number applied; null before the first snapshot. */
+  /** The last sequence number applied; null before the first snapshot. @type {number | null} */
   position = null;
+  /** @type {Status | null} */
   status = null;
+  /** @type {V1.Indication | null} */
   indication = null;
+  /** @type {bigint | null} */
   lastPrice = null;
-  /** The result of a contract, once it is settled. */
+  /** The result of a contract, once it is settled. @type {bigint | null} */
   settlementPrice = null;
   #instrument;
 
+  /** @param {Instrument} instrument */
   constructor(instrument) {
     this.#instrument = instrument;
   }
@@ -66,7 +86,10 @@ export class LocalBook {
     this.position = null;
   }
 
-  /** Applies a message of the channel `book`. Returns false, and changes nothing, if an update is missing before it. */
+  /**
+   * Applies a message of the channel `book`. Returns false, and changes nothing, if an update is missing before it.
+   * @param {BookMessage} message
+   */
   apply(message) {
     if (message.type === "snapshot") {
       this.bids.clear();
@@ -84,14 +107,15 @@ export class LocalBook {
       if (message.status !== "auction") this.indication = null;
     }
     if (message.indication !== undefined) this.indication = message.indication;
-    if (message.last_price !== undefined) this.lastPrice = this.#instrument.parsePrice(message.last_price);
-    if (message.settlement_price !== undefined) this.settlementPrice = this.#instrument.parsePrice(message.settlement_price);
+    if (message.last_price !== undefined) this.lastPrice = this.#instrument.priceOf(message.last_price);
+    if (message.settlement_price !== undefined) this.settlementPrice = this.#instrument.priceOf(message.settlement_price);
     return true;
   }
 
+  /** @param {BookSide} side @param {string[][] | undefined} levels */
   #setLevels(side, levels) {
     for (const [price, quantity] of levels ?? []) {
-      side.set(this.#instrument.parsePrice(price), parseUnits(quantity, this.#instrument.quantityDecimals));
+      side.set(this.#instrument.priceOf(price), unitsOf(quantity, this.#instrument.quantityDecimals));
     }
   }
 }
@@ -99,14 +123,16 @@ export class LocalBook {
 /**
  * The best `count` levels of a side with their running total, grouped by steps of `step`. Bids are rounded down and asks up, so
  * that no price looks better than it is.
+ * @param {BookSide} side @param {boolean} isBid @param {bigint} step @param {number} count
  */
 export function gatherLevels(side, isBid, step, count) {
+  /** @type {Level[]} */
   const levels = [];
   let total = 0n;
   for (const price of side.prices) {
     const rest = price % step;
     const gathered = rest === 0n ? price : isBid ? price - rest : price - rest + step;
-    const quantity = side.quantities.get(price);
+    const quantity = side.quantityAt(price);
     const last = levels.at(-1);
     if (last === undefined || last.price !== gathered) {
       if (levels.length === count) break;

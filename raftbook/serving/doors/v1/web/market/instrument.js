@@ -2,20 +2,34 @@
 //
 // As in the engine, the units of a contract's price count from its floor. So they are never negative, also where the price is.
 
-import { formatUnits, parseSigned, parseUnits, showChange, showShort, showUnits } from "../basics/format.js";
+import { known } from "../basics/checks.js";
+import { formatUnits, parseSigned, showChange, showShort, showUnits, unitsOf } from "../basics/format.js";
 
 export class Instrument {
+  /** @type {bigint | null} */
+  minQuantity = null;
+  /** @type {bigint | null} */
+  maxQuantity = null;
+  /** @type {bigint | null} */
+  minNotional = null;
+  /** @type {bigint | null} */
+  maxNotional = null;
+  hasPhases = false;
+  /** @type {V1.NextStep | null} */
+  nextStep = null;
+
+  /** @param {V1.Instrument} document */
   constructor(document) {
     this.symbol = document.symbol;
     this.priceDecimals = document.price_decimals;
     this.quantityDecimals = document.quantity_decimals;
-    this.tick = parseUnits(document.tick_size, this.priceDecimals);
-    this.lot = parseUnits(document.lot_size, this.quantityDecimals);
+    this.tick = unitsOf(document.tick_size, this.priceDecimals);
+    this.lot = unitsOf(document.lot_size, this.quantityDecimals);
     this.title = document.title ?? null;
     this.isContract = document.floor_price !== undefined;
-    this.floor = this.isContract ? parseSigned(document.floor_price, this.priceDecimals) : 0n;
-    /** From the floor to the cap; null unless it is a contract. */
-    this.width = this.isContract ? this.parsePrice(document.cap_price) : null;
+    this.floor = unitsOf(document.floor_price ?? "0", this.priceDecimals);
+    /** From the floor to the cap; 0 unless it is a contract. */
+    this.width = document.cap_price === undefined ? 0n : this.priceOf(document.cap_price);
     /** Whether it is a contract from 0 to 1: a question with yes or no. */
     this.isQuestion = this.floor === 0n && this.width === 10n ** BigInt(this.priceDecimals);
     this.status = document.status;
@@ -27,14 +41,16 @@ export class Instrument {
     this.update(document);
   }
 
-  /** Takes over what an operator or the clock can change. The status comes from the book. */
+  /**
+   * Takes over what an operator or the clock can change. The status comes from the book.
+   * @param {V1.Instrument} document
+   */
   update(document) {
     this.minQuantity = optional(document.min_quantity, this.quantityDecimals);
     this.maxQuantity = optional(document.max_quantity, this.quantityDecimals);
     this.minNotional = optional(document.min_notional, this.priceDecimals + this.quantityDecimals);
     this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
     this.hasPhases = document.schedule?.phases !== undefined;
-    /** {time, status}, or null. */
     this.nextStep = document.next_step ?? null;
   }
 
@@ -43,75 +59,117 @@ export class Instrument {
     return this.baseAsset ?? this.symbol;
   }
 
-  /** A price as text, with its asset if it has one: 60,000.00 USDT. */
+  /**
+   * A price as text, with its asset if it has one: 60,000.00 USDT.
+   * @param {string} text
+   */
   withQuote(text) {
     return this.quoteAsset === null ? text : `${text} ${this.quoteAsset}`;
   }
 
-  /** The units of a price; null if the text is no number, or too precise. */
+  /**
+   * The units of a price; null if the text is no number, or too precise.
+   * @param {string} text
+   */
   parsePrice(text) {
     const units = parseSigned(text, this.priceDecimals);
     return units === null ? null : units - this.floor;
   }
 
+  /**
+   * The units of a price that a node wrote.
+   * @param {string} text
+   */
+  priceOf(text) {
+    return known(this.parsePrice(text));
+  }
+
+  /** @param {bigint} units */
   price(units) {
     return formatUnits(units + this.floor, this.priceDecimals);
   }
 
-  /** In a question, the price of No for that of Yes, and the other way round. Both are texts. */
+  /**
+   * In a question, the price of No for that of Yes, and the other way round. Both are texts.
+   * @param {string} text
+   */
   otherPrice(text) {
-    return this.price(this.width - this.parsePrice(text));
+    return this.price(this.width - this.priceOf(text));
   }
 
-  /** Yes or No, if a settlement at this price answers a question. Otherwise null. */
+  /**
+   * Yes or No, if a settlement at this price answers a question. Otherwise null.
+   * @param {bigint} units
+   */
   answerAt(units) {
     return !this.isQuestion ? null : units === this.width ? "Yes" : units === 0n ? "No" : null;
   }
 
-  /** The distance between two prices, such as a tick or a spread. */
+  /**
+   * The distance between two prices, such as a tick or a spread.
+   * @param {bigint} units
+   */
   showDistance(units) {
     return showUnits(units, this.priceDecimals);
   }
 
-  /** In percent. A contract's price can be zero or negative, so it has the difference. */
+  /**
+   * In percent. A contract's price can be zero or negative, so it has the difference.
+   * @param {bigint} units @param {bigint} before
+   */
   showChange(units, before) {
     if (!this.isContract) return showChange(units, before);
     return units < before ? `−${this.showDistance(before - units)}` : `${units > before ? "+" : ""}${this.showDistance(units - before)}`;
   }
 
-  /** A signed quantity, given as text: 10 Yes, 3 short. */
+  /**
+   * A signed quantity, given as text: 10 Yes, 3 short.
+   * @param {string} text
+   */
   showPosition(text) {
-    const units = parseSigned(text, this.quantityDecimals);
+    const units = unitsOf(text, this.quantityDecimals);
     const [long, short] = this.isQuestion ? ["Yes", "No"] : ["long", "short"];
     return units === 0n ? "closed" : units > 0n ? `${this.showQuantity(units)} ${long}` : `${this.showQuantity(-units)} ${short}`;
   }
 
+  /** @param {bigint} units */
   quantity(units) {
     return formatUnits(units, this.quantityDecimals);
   }
 
+  /** @param {bigint} units */
   showPrice(units) {
     return showUnits(units + this.floor, this.priceDecimals);
   }
 
+  /** @param {bigint} units */
   showQuantity(units) {
     return showUnits(units, this.quantityDecimals);
   }
 
-  /** In at most `room` characters: without the last decimals, or as 1.23M, where the exact quantity is longer. */
+  /**
+   * In at most `room` characters: without the last decimals, or as 1.23M, where the exact quantity is longer.
+   * @param {bigint} units @param {number} room
+   */
   showShortQuantity(units, room) {
     return showShort(units, this.quantityDecimals, room);
   }
 
-  /** The average price of an order's fills, rounded to the decimals of a price; null before the first fill. */
+  /**
+   * The average price of an order's fills, rounded to the decimals of a price; null before the first fill.
+   * @param {V1.Order} order
+   */
   averagePrice({ notional, filled_quantity: filled }) {
-    const quantity = parseUnits(filled, this.quantityDecimals);
+    const quantity = unitsOf(filled, this.quantityDecimals);
     if (quantity === 0n) return null;
-    const fromFloor = parseSigned(notional, this.priceDecimals + this.quantityDecimals) - this.floor * quantity;
+    const fromFloor = unitsOf(notional, this.priceDecimals + this.quantityDecimals) - this.floor * quantity;
     return (2n * fromFloor + quantity) / (2n * quantity);
   }
 
-  /** Price times quantity has the decimals of both. Zeros beyond the price's decimals are left out. */
+  /**
+   * Price times quantity has the decimals of both. Zeros beyond the price's decimals are left out.
+   * @param {bigint} units
+   */
   showNotional(units) {
     const text = showUnits(units, this.priceDecimals + this.quantityDecimals);
     if (this.quantityDecimals === 0) return text;
@@ -121,6 +179,7 @@ export class Instrument {
   }
 }
 
+/** @param {string | undefined} text @param {number} decimals */
 function optional(text, decimals) {
-  return text === undefined ? null : parseUnits(text, decimals);
+  return text === undefined ? null : unitsOf(text, decimals);
 }

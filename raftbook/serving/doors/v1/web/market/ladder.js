@@ -1,8 +1,12 @@
 // The ladder: asks above, bids below, the best prices in the middle. Rows are reused, and a frame writes only what changed.
 
 import { gatherLevels } from "./book.js";
+import { known } from "../basics/checks.js";
 import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shareOf } from "../basics/format.js";
+
+/** @typedef {ReturnType<typeof makeRow>} Row */
+/** @typedef {Record<Side, Map<bigint, bigint>>} OwnQuantities */
 
 const FEWEST_ROWS = 5;
 const ROWS_ON_A_PHONE = 8;
@@ -15,18 +19,26 @@ const QUANTITY_ROOM = 9;
 const OWN_ROOM = 5;
 
 export class Ladder {
+  /** @type {LocalBook | null} */
   #book = null;
+  /** @type {Instrument | null} */
   #instrument = null;
   #step = 1n;
+  /** @type {OwnQuantities} */
   #ownQuantities = { buy: new Map(), sell: new Map() };
+  /** @type {{price: bigint, direction: number} | null} */
   #lastTrade = null;
   #fittedRow = "";
+  /** @type {{asks: Row[], bids: Row[]}} */
   #rows = { asks: [], bids: [] };
   #container = byId("ladder");
   #sides = { asks: byId("asks"), bids: byId("bids") };
   #stepSelect = byId("step");
 
-  /** `onPick({price, quantity})`: a price was chosen, and how much there is up to it. */
+  /**
+   * `onPick({price, quantity})`: a price was chosen, and how much there is up to it.
+   * @param {(picked: {price: bigint, quantity: bigint | null}) => void} onPick
+   */
   constructor(onPick) {
     this.render = everyFrame(() => this.#render());
     new ResizeObserver(() => this.render()).observe(this.#container);
@@ -35,16 +47,17 @@ export class Ladder {
       this.render();
     });
     this.#container.addEventListener("click", (event) => {
-      const row = event.target.closest(".ladder-row");
+      const row = this.#rowAt(event);
       if (row?.level) onPick({ price: row.level.price, quantity: event.shiftKey ? row.level.total : null });
     });
     this.#container.addEventListener("keydown", (event) => this.#walk(event));
     this.#container.addEventListener("pointerover", (event) => {
-      const row = event.target.closest(".ladder-row");
+      const row = this.#rowAt(event);
       if (row?.level) row.title = this.#describe(row.level);
     });
   }
 
+  /** @param {LocalBook} book @param {Instrument} instrument */
   show(book, instrument) {
     this.#book = book;
     this.#lastTrade = null;
@@ -58,19 +71,34 @@ export class Ladder {
     this.render();
   }
 
-  /** The exact quantities, which may be too long for their columns. */
+  /** @param {Event} event */
+  #rowAt(event) {
+    const path = event.composedPath();
+    return [...this.#rows.asks, ...this.#rows.bids].find((row) => path.includes(row));
+  }
+
+  /**
+   * The exact quantities, which may be too long for their columns.
+   * @param {Level} level
+   */
   #describe({ price, quantity, total }) {
-    const instrument = this.#instrument;
+    const instrument = known(this.#instrument);
     return `${instrument.showQuantity(quantity)} at ${instrument.showPrice(price)}, ${instrument.showQuantity(total)} up to here`;
   }
 
-  /** The chosen account's quantity at each price: {buy: Map(price → quantity), sell: …}. */
+  /**
+   * The chosen account's quantity at each price.
+   * @param {OwnQuantities} quantities
+   */
   showOwn(quantities) {
     this.#ownQuantities = quantities;
     this.render();
   }
 
-  /** The last trade and the one before it, for its direction. */
+  /**
+   * The last trade and the one before it, for its direction.
+   * @param {bigint} price @param {number} direction
+   */
   showLastTrade(price, direction) {
     this.#lastTrade = { price, direction };
     this.render();
@@ -92,8 +120,12 @@ export class Ladder {
     this.#renderSpread();
   }
 
-  /** Own quantities by gathered price. */
+  /**
+   * Own quantities by gathered price.
+   * @param {Side} side @param {boolean} isBid
+   */
   #ownOf(side, isBid) {
+    /** @type {Map<bigint, bigint>} */
     const gathered = new Map();
     for (const [price, quantity] of this.#ownQuantities[side]) {
       const rest = price % this.#step;
@@ -110,48 +142,56 @@ export class Ladder {
     const room = Math.min(this.#sides.asks.clientHeight, this.#sides.bids.clientHeight);
     const count = isPhone ? ROWS_ON_A_PHONE : Math.max(FEWEST_ROWS, Math.floor(room / rowHeight));
     const fitted = isPhone ? `${rowHeight}px` : `${Math.max(rowHeight, room / count)}px`;
-    if (this.#fittedRow !== fitted) this.#container.style.setProperty("--fitted-row", (this.#fittedRow = fitted));
-    for (const side of ["asks", "bids"]) {
+    if (this.#fittedRow !== fitted) this.#container.style.setProperty("--fitted-row", fitted);
+    this.#fittedRow = fitted;
+    for (const side of /** @type {const} */ (["asks", "bids"])) {
       const rows = this.#rows[side];
       while (rows.length < count) rows.push(this.#sides[side].appendChild(makeRow()));
-      while (rows.length > count) rows.pop().remove();
+      while (rows.length > count) rows.pop()?.remove();
     }
     return count;
   }
 
+  /** @param {"asks" | "bids"} side @param {Level[]} levels @param {bigint} deepest @param {Map<bigint, bigint>} own */
   #fill(side, levels, deepest, own) {
+    const instrument = known(this.#instrument);
     this.#rows[side].forEach((row, index) => {
       const level = levels[index] ?? null;
       row.level = level;
       row.disabled = level === null;
       const mine = level === null ? undefined : own.get(level.price);
-      setText(row.price, level === null ? "" : this.#instrument.showPrice(level.price));
-      setText(row.quantity, level === null ? "" : this.#instrument.showShortQuantity(level.quantity, QUANTITY_ROOM));
-      setText(row.total, level === null ? "" : this.#instrument.showShortQuantity(level.total, QUANTITY_ROOM));
-      setText(row.own, mine === undefined ? "" : this.#instrument.showShortQuantity(mine, OWN_ROOM));
+      setText(row.price, level === null ? "" : instrument.showPrice(level.price));
+      setText(row.quantity, level === null ? "" : instrument.showShortQuantity(level.quantity, QUANTITY_ROOM));
+      setText(row.total, level === null ? "" : instrument.showShortQuantity(level.total, QUANTITY_ROOM));
+      setText(row.own, mine === undefined ? "" : instrument.showShortQuantity(mine, OWN_ROOM));
       if (row.hasAttribute("data-own") !== (mine !== undefined)) row.toggleAttribute("data-own");
       const share = level === null ? 0 : shareOf(level.total, deepest);
-      if (row.share !== share) row.style.setProperty("--share", (row.share = share));
+      if (row.share !== share) row.style.setProperty("--share", String(share));
+      row.share = share;
       row.tabIndex = index === 0 ? 0 : -1;
     });
   }
 
   #renderSpread() {
-    const { bids, asks, indication, status } = this.#book;
-    const last = this.#lastTrade?.price ?? this.#book.lastPrice;
+    const { bids, asks, indication, status, lastPrice, position } = known(this.#book);
+    const instrument = known(this.#instrument);
+    const last = this.#lastTrade?.price ?? lastPrice;
     const lastNode = byId("spread-last");
     const direction = this.#lastTrade?.direction ?? 0;
-    setText(lastNode, last === null ? "–" : `${this.#instrument.showPrice(last)}${direction > 0 ? " ↑" : direction < 0 ? " ↓" : ""}`);
+    setText(lastNode, last === null ? "–" : `${instrument.showPrice(last)}${direction > 0 ? " ↑" : direction < 0 ? " ↓" : ""}`);
     lastNode.className = direction > 0 ? "buy-text" : direction < 0 ? "sell-text" : "";
-    setText(byId("spread-text"), spreadText(this.#instrument, bids.best, asks.best, status, indication, this.#book.position));
+    setText(byId("spread-text"), spreadText(instrument, bids.best, asks.best, status, indication, position));
   }
 
-  /** Up and down walk through the prices, from one side into the other. */
+  /**
+   * Up and down walk through the prices, from one side into the other.
+   * @param {KeyboardEvent} event
+   */
   #walk(event) {
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
     if (step === undefined) return;
     const filled = [...this.#rows.asks].reverse().concat(this.#rows.bids).filter((row) => row.level !== null);
-    const next = filled[filled.indexOf(document.activeElement) + step];
+    const next = filled[filled.findIndex((row) => row === document.activeElement) + step];
     if (next !== undefined) {
       event.preventDefault();
       next.focus();
@@ -160,18 +200,19 @@ export class Ladder {
 }
 
 function makeRow() {
-  const row = element("button", { type: "button", class: "ladder-row" });
-  row.level = null;
-  row.own = element("span", { class: "own" });
-  row.priceCell = element("span", { class: "price" });
-  row.price = element("span");
-  row.priceCell.append(row.price, row.own);
-  row.quantity = element("span");
-  row.total = element("span", { class: "total" });
-  row.append(row.priceCell, row.quantity, row.total);
-  return row;
+  const [price, own, quantity, total] = [element("span"), element("span", { class: "own" }), element("span"), element("span", { class: "total" })];
+  const row = element("button", { type: "button", class: "ladder-row" }, element("span", { class: "price" }, price, own), quantity, total);
+  return Object.assign(row, { price, own, quantity, total, share: -1, level: /** @type {Level | null} */ (null) });
 }
 
+/**
+ * @param {Instrument} instrument
+ * @param {bigint | null} bid
+ * @param {bigint | null} ask
+ * @param {Status | null} status
+ * @param {V1.Indication | null} indication
+ * @param {number | null} position
+ */
 function spreadText(instrument, bid, ask, status, indication, position) {
   if (position === null) return "Loading …";
   if (status === "ended") return "Ended";

@@ -1,8 +1,11 @@
 // The list of markets: prices and changes of the day, and the choice of what the page shows.
 
+import { known } from "../basics/checks.js";
 import { byId, element, setClass, setText } from "../basics/dom.js";
-import { classOfChange, parseUnits } from "../basics/format.js";
+import { classOfChange, unitsOf } from "../basics/format.js";
 import { STATUS_WORDS } from "../basics/reasons.js";
+
+/** @typedef {HTMLButtonElement & Record<"price" | "change" | "volume", HTMLElement>} Row */
 
 const INTERVAL_MS = 2_000;
 /** With fewer markets a search is of no use. */
@@ -14,15 +17,21 @@ export class MarketList {
   #api;
   #instruments;
   #onChoose;
+  /** @type {Instrument | null} */
   #chosen = null;
+  /** @type {Map<string, Row>} */
   #rows = new Map();
-  #timer = null;
+  /** @type {number | undefined} */
+  #timer;
   #button = byId("instrument");
   #panel = byId("markets");
   #list = byId("market-rows");
   #search = byId("market-search");
 
-  /** `instruments` is a Map by symbol; `onChoose(instrument)`. */
+  /**
+   * `instruments` is a Map by symbol.
+   * @param {Api} api @param {Map<string, Instrument>} instruments @param {(instrument: Instrument) => void} onChoose
+   */
   constructor(api, instruments, onChoose) {
     this.#api = api;
     this.#instruments = instruments;
@@ -32,7 +41,10 @@ export class MarketList {
     this.#search.addEventListener("input", () => this.#filter());
   }
 
-  /** The market that the page shows; null without any. */
+  /**
+   * The market that the page shows; null without any.
+   * @param {Instrument | null} instrument
+   */
   show(instrument) {
     this.#chosen = instrument;
     setText(byId("instrument-name"), instrument?.symbol ?? "No markets");
@@ -52,7 +64,7 @@ export class MarketList {
     this.#search.hidden = this.#rows.size < SEARCH_FROM;
     this.#filter();
     this.show(this.#chosen);
-    if (this.#search.hidden) this.#rows.get(this.#chosen?.symbol)?.focus();
+    if (this.#search.hidden) this.#rows.get(this.#chosen?.symbol ?? "")?.focus();
     else this.#search.focus();
     this.#load();
     this.#timer = setInterval(() => this.#load(), INTERVAL_MS);
@@ -69,8 +81,10 @@ export class MarketList {
     }
   }
 
+  /** @param {Row} row @param {V1.Ticker} ticker @param {Instrument} instrument @param {number} now */
   #fill(row, { status, last_price: lastPrice, day }, instrument, now) {
-    const price = (text) => instrument.parsePrice(text);
+    /** @param {string} text */
+    const price = (text) => instrument.priceOf(text);
     // `day` is the last day with a trade, which may not be today.
     const today = day !== undefined && now - day.start < DAY_NS ? day : null;
     const change = today === null ? null : instrument.showChange(price(today.close), price(today.open));
@@ -78,16 +92,18 @@ export class MarketList {
     const isTrading = status === "trading";
     setText(row.change, isTrading ? (change ?? "–") : (STATUS_WORDS[status] ?? status));
     setClass(row.change, isTrading ? classOfChange(change) : "closed");
-    setText(row.volume, today === null ? "–" : instrument.showShortQuantity(parseUnits(today.volume, instrument.quantityDecimals), VOLUME_ROOM));
+    setText(row.volume, today === null ? "–" : instrument.showShortQuantity(unitsOf(today.volume, instrument.quantityDecimals), VOLUME_ROOM));
   }
 
+  /** @param {string} symbol */
   #addRow(symbol) {
-    const row = element("button", { type: "button", class: "market-row", "data-symbol": symbol, title: this.#instruments.get(symbol).title });
-    row.append(element("b", {}, symbol));
-    for (const name of ["price", "change", "volume"]) row[name] = row.appendChild(element("span", {}, "–"));
+    const instrument = known(this.#instruments.get(symbol));
+    const cells = { price: element("span", {}, "–"), change: element("span", {}, "–"), volume: element("span", {}, "–") };
+    const row = Object.assign(element("button", { type: "button", class: "market-row", "data-symbol": symbol, title: instrument.title }), cells);
+    row.append(element("b", {}, symbol), ...Object.values(cells));
     row.addEventListener("click", () => {
       this.#panel.hidePopover();
-      this.#onChoose(this.#instruments.get(symbol));
+      this.#onChoose(instrument);
     });
     this.#rows.set(symbol, row);
     this.#list.append(row);
@@ -99,14 +115,17 @@ export class MarketList {
     for (const [symbol, row] of this.#rows) row.hidden = !`${symbol} ${row.title}`.toLowerCase().includes(wanted);
   }
 
-  /** ↑ and ↓ walk through the markets; Enter in the search takes the first one. */
+  /**
+   * ↑ and ↓ walk through the markets; Enter in the search takes the first one.
+   * @param {KeyboardEvent} event
+   */
   #walk(event) {
     const shown = [...this.#rows.values()].filter((row) => !row.hidden);
     const isSearch = document.activeElement === this.#search;
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
     if (step !== undefined) {
       event.preventDefault();
-      shown[Math.max(0, shown.indexOf(document.activeElement) + step)]?.focus();
+      shown[Math.max(0, shown.findIndex((row) => row === document.activeElement) + step)]?.focus();
     } else if (event.key === "Enter" && isSearch) {
       event.preventDefault();
       shown[0]?.click();

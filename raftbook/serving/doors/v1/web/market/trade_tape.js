@@ -1,19 +1,23 @@
 // The latest trades of one instrument, without gap or repeat.
 
-import { parseUnits } from "../basics/format.js";
+import { unitsOf } from "../basics/format.js";
 
 const KEPT = 200;
 
 export class TradeTape {
-  /** Oldest first. */
+  /** Oldest first. @type {Trade[]} */
   trades = [];
-  /** The sequence number of the last message; null before the first snapshot. */
+  /** The sequence number of the last message; null before the first snapshot. @type {number | null} */
   position = null;
+  /** @type {number | null} */
   #lastId = null;
   #instrument;
   #onTrade;
 
-  /** `onTrade` gets each new trade once. The trades of the first snapshot are not new. */
+  /**
+   * `onTrade` gets each new trade once. The trades of the first snapshot are not new.
+   * @param {Instrument} instrument @param {(trade: Trade) => void} [onTrade]
+   */
   constructor(instrument, onTrade = () => {}) {
     this.#instrument = instrument;
     this.#onTrade = onTrade;
@@ -27,7 +31,10 @@ export class TradeTape {
     this.position = null;
   }
 
-  /** Applies a message of the channel `trades`. False where trades are missing before it. */
+  /**
+   * Applies a message of the channel `trades`. False where trades are missing before it.
+   * @param {TradesMessage} message
+   */
   apply(message) {
     if (message.type === "snapshot") {
       const unseen = this.#lastId;
@@ -48,11 +55,12 @@ export class TradeTape {
     return true;
   }
 
+  /** @param {V1.Trade} message @returns {Trade} */
   #read(message) {
     return {
       id: message.trade_id,
-      price: this.#instrument.parsePrice(message.price),
-      quantity: parseUnits(message.quantity, this.#instrument.quantityDecimals),
+      price: this.#instrument.priceOf(message.price),
+      quantity: unitsOf(message.quantity, this.#instrument.quantityDecimals),
       takerSide: message.taker_side,
       auction: message.auction === true,
       timestamp: message.timestamp,

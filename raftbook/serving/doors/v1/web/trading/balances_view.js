@@ -1,6 +1,7 @@
 // The table of balances, and the account's total value. The node works out the values.
 
-import { byId, element, everyFrame, setText } from "../basics/dom.js";
+import { known } from "../basics/checks.js";
+import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shorter } from "./funds.js";
 import { grouped } from "../basics/format.js";
 
@@ -13,11 +14,13 @@ const MOST_NAMED = 3;
 
 export class BalancesView {
   #account = "";
+  /** @type {Balances | null} */
   #balances = null;
+  /** @type {Positions | null} */
   #positions = null;
-  /** The asset in which values are shown; null while none is known. */
+  /** The asset in which values are shown; null while none is known. @type {string | null} */
   #target = null;
-  /** The last answer to GET /v1/accounts/{account}/value. It may be about another account or asset. */
+  /** The last answer to GET /v1/accounts/{account}/value. It may be about another account or asset. @type {V1.AccountValue | null} */
   #worth = null;
   #isOutdated = false;
   #isLoading = false;
@@ -26,7 +29,10 @@ export class BalancesView {
   #assets;
   #draw = everyFrame(() => this.#render());
 
-  /** `instruments` is a Map by symbol, and `assets` has the decimals by name. */
+  /**
+   * `instruments` is a Map by symbol, and `assets` has the decimals by name.
+   * @param {Api} api @param {Map<string, Instrument>} instruments @param {Map<string, number>} assets
+   */
   constructor(api, instruments, assets) {
     this.#api = api;
     this.#instruments = instruments;
@@ -34,6 +40,7 @@ export class BalancesView {
     setInterval(() => this.#loadValues(), VALUES_INTERVAL_MS);
   }
 
+  /** @param {string} account @param {Balances} balances @param {Positions} positions */
   show(account, balances, positions) {
     this.#account = account;
     this.#balances = balances;
@@ -41,9 +48,12 @@ export class BalancesView {
     this.render();
   }
 
-  /** Values are in the quote asset of the market that the page shows, or else of the first market that has one. */
+  /**
+   * Values are in the quote asset of the market that the page shows, or else of the first market that has one.
+   * @param {Instrument} instrument
+   */
   showValuesFor(instrument) {
-    this.#target = [instrument, ...this.#instruments.values()].find(({ quoteAsset }) => this.#assets.has(quoteAsset))?.quoteAsset ?? null;
+    this.#target = [instrument, ...this.#instruments.values()].find(({ quoteAsset }) => quoteAsset !== null && this.#assets.has(quoteAsset))?.quoteAsset ?? null;
     this.render();
   }
 
@@ -86,7 +96,7 @@ export class BalancesView {
           "tr",
           {},
           element("td", {}, element("b", {}, balance.asset)),
-          ...["balance", "held", "free"].map((name) => element("td", { class: "number" }, shorter(grouped(balance[name])))),
+          ...[balance.balance, balance.held, balance.free].map((amount) => element("td", { class: "number" }, shorter(grouped(amount)))),
           element("td", { class: "number" }, showValue(worth?.balances[balance.asset])),
         ),
       ),
@@ -100,16 +110,19 @@ export class BalancesView {
       ),
     );
     setText(byId("value-title"), this.#target === null ? "Value" : `Value (${this.#target})`);
-    for (const shown of document.querySelectorAll(".worth")) {
+    for (const shown of allOf(".worth")) {
       shown.hidden = worth === null;
       if (worth === null) continue;
-      setText(shown.querySelector("dt"), totalLabel(worth.unpriced));
-      setText(shown.querySelector("dd"), `${showValue(worth.value)} ${this.#target}`);
+      setText(known(shown.querySelector("dt")), totalLabel(worth.unpriced));
+      setText(known(shown.querySelector("dd")), `${showValue(worth.value)} ${this.#target}`);
     }
   }
 }
 
-/** `text` is null without a price, and undefined if the node has not valued this. */
+/**
+ * `text` is null without a price, and undefined if the node has not valued this.
+ * @param {string | null | undefined} text
+ */
 function showValue(text) {
   if (text === undefined || text === null) return text === null ? "no price" : "–";
   const decimals = text.split(".")[1]?.length ?? 0;
@@ -117,6 +130,7 @@ function showValue(text) {
   return shorter(grouped(text.slice(0, text.length - Math.max(0, Math.min(decimals - 2, digits - VALUE_DIGITS)))));
 }
 
+/** @param {string[]} unpriced */
 function totalLabel(unpriced) {
   if (unpriced.length === 0) return "Total value";
   return `Value without ${unpriced.length > MOST_NAMED ? `${unpriced.length} assets` : unpriced.join(", ")} (no price)`;

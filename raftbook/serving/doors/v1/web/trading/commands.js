@@ -1,6 +1,7 @@
 // The commands of this page: sends them, and tells in words what became of them.
 
 import { NotTaken } from "../connection/delivery.js";
+import { known } from "../basics/checks.js";
 import { grouped } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
@@ -14,7 +15,10 @@ export class Commands {
   #instrumentOf;
   #tell;
 
-  /** `account()` is the chosen account; `tell(kind, title, text)` shows the outcome of a new order in the ticket. */
+  /**
+   * `account()` is the chosen account; `tell(kind, title, text)` shows the outcome of a new order in the ticket.
+   * @param {Stream} stream @param {() => string} account @param {InstrumentOf} instrumentOf @param {Tell} tell
+   */
   constructor(stream, account, instrumentOf, tell) {
     this.#stream = stream;
     this.#account = account;
@@ -22,9 +26,13 @@ export class Commands {
     this.#tell = tell;
   }
 
-  /** A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once. */
+  /**
+   * A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once.
+   * @param {NewOrder} command @param {Exit[]} [exits]
+   */
   async enter(command, exits = []) {
     const id = `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}`;
+    /** @type {Command} */
     const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
     this.#tell("wait", "Sending …", `${this.#describe(command)}.`);
     const answer = await this.#submit({ ...named, account: this.#account() }, this.#tell);
@@ -33,13 +41,14 @@ export class Commands {
     if (report.status === "rejected") {
       this.#tell("bad", "Rejected", `${this.#describe(command)}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
     } else {
-      const [kind, title, text] = outcomeOf(report, command, this.#instrumentOf(command.symbol));
+      const [kind, title, text] = outcomeOf(report, command, known(this.#instrumentOf(command.symbol)));
       const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
       const isWarned = kind === "good" && report.warning !== undefined;
       this.#tell(isWarned ? "wait" : kind, title, `${text}${exitsText(report)}${warningOf(report)} (${how})`);
     }
   }
 
+  /** @param {V1.Order} order */
   async cancel(order) {
     const { account, order_id: id } = order;
     const answer = await this.#submit({ op: "cancel", account, order_id: id }, toast);
@@ -53,7 +62,10 @@ export class Commands {
     }
   }
 
-  /** `symbol` null: in every instrument. */
+  /**
+   * `symbol` null: in every instrument.
+   * @param {string | null} symbol
+   */
   async cancelAll(symbol) {
     const answer = await this.#submit({ op: "cancel_all", account: this.#account(), symbol: symbol ?? undefined }, toast);
     if (answer === null) return;
@@ -66,8 +78,16 @@ export class Commands {
     toast("plain", count === 1 ? "1 order canceled" : `${count} orders canceled`);
   }
 
-  /** Changes price and quantity, texts as typed. Returns whether the exchange accepted that. */
+  /**
+   * Changes price and quantity, texts as typed. Returns whether the exchange accepted that.
+   * @param {V1.Order} order @param {{price: string | null, quantity: string}} typed @param {Instrument | undefined} instrument
+   */
   async replace(order, { price, quantity }, instrument) {
+    if (instrument === undefined) {
+      toast("bad", "Not changed", `The page has not loaded ${order.symbol} yet. Try again in some seconds.`);
+      return false;
+    }
+    /** @type {Errors} */
     const errors = {};
     // The exchange decides about floor and cap: the page knows the current status only of the market that it shows.
     const priceUnits = price === null ? null : checkPrice(price, instrument, "price", errors, true);
@@ -77,7 +97,8 @@ export class Commands {
       toast("bad", "Not changed", `${wrong[0] === "price" ? "Price" : "Quantity"}: ${wrong[1]}`);
       return false;
     }
-    const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(quantityUnits) };
+    /** @type {Command & {quantity: string, price?: string}} */
+    const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(known(quantityUnits)) };
     if (priceUnits !== null && instrument.price(priceUnits) !== order.price) change.price = instrument.price(priceUnits);
     const answer = await this.#submit(change, toast);
     if (answer === null) return false;
@@ -91,11 +112,15 @@ export class Commands {
     return true;
   }
 
+  /** @param {NewOrder | V1.Order} order */
   #describe(order) {
     return describe(order, this.#instrumentOf(order.symbol));
   }
 
-  /** The answer, or null without a definite one; then `tell(kind, title, text)` says so. */
+  /**
+   * The answer, or null without a definite one; then `tell(kind, title, text)` says so.
+   * @param {Command} command @param {Tell} tell
+   */
   async #submit(command, tell) {
     try {
       return await this.#stream.submit(command);
@@ -111,40 +136,55 @@ export class Commands {
   }
 }
 
+/** @param {NewOrder} command @param {Exit[]} exits @param {string} id @returns {Command} */
 function listOf(command, exits, id) {
   const { op, symbol, ...entry } = command;
   return { op: "new_list", symbol, client_list_id: id, list_type: exits.length === 1 ? "oto" : "otoco", orders: [entry, ...exits] };
 }
 
-/** What has become of the exits of a list. Empty for a single order. */
+/**
+ * What has become of the exits of a list. Empty for a single order.
+ * @param {V1.Report} report
+ */
 function exitsText({ orders = [] }) {
+  /** @type {Record<string, string>} */
   const words = { inactive: "starts when it is filled", open: "is in the book", untriggered: "is waiting" };
+  /** @param {V1.Order} exit */
   const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}.`;
   return orders.slice(1).map(told).join("");
 }
 
-/** The node's warnings, to follow a sentence. Empty without one. */
+/**
+ * The node's warnings, to follow a sentence. Empty without one.
+ * @param {V1.Report} report
+ */
 function warningOf({ warning }) {
   return (warning?.split("\n") ?? []).map((line) => ` Warning: ${line}.`).join("");
 }
 
-/** Why a cancel or a change of `order` was rejected. */
+/**
+ * Why a cancel or a change of `order` was rejected.
+ * @param {V1.Report} report @param {V1.Order} order
+ */
 function reasonOf(report, { account, order_id: id }) {
   if (report.reason !== "unknown_order") return inWords(report.reason, report.detail);
   const status = report.order?.status;
   return status === undefined ? `Account ${account} has no order ${id}.` : `Order ${id} is already ${status}.`;
 }
 
-/** [kind, title, text] of an accepted order as it stands. */
+/**
+ * [kind, title, text] of an accepted order as it stands.
+ * @param {V1.Report} report @param {NewOrder} command @param {Instrument} instrument @returns {[NoticeKind, string, string]}
+ */
 function outcomeOf(report, command, instrument) {
-  const order = report.orders?.[0] ?? report.order;
+  const order = report.orders?.[0] ?? report.order ?? null;
   const asked = `${describe(command, instrument)}.`;
   const traded = order === null ? null : tradedText(order, report.events, instrument);
-  const ended = report.events.findLast((event) => event.event === "order_canceled" && event.order_id === order?.order_id);
+  const ended = report.events.filter((event) => event.event === "order_canceled").findLast((event) => event.order_id === order?.order_id);
   const why = ended === undefined ? "" : ` ${inWords(ended.reason)}`;
   switch (order?.status) {
     case "filled":
-      return ["good", "Filled", traded];
+      return ["good", "Filled", traded ?? asked];
     case "open":
       return traded === null ? ["good", "In the book", asked] : ["good", "Partly filled", `${traded} The rest is in the book.`];
     case "untriggered":
@@ -156,13 +196,16 @@ function outcomeOf(report, command, instrument) {
   }
 }
 
-/** What an order has traded, and at which price: Bought 3 of 5 ACME at 100.25. Null where it has not traded. */
+/**
+ * What an order has traded, and at which price: Bought 3 of 5 ACME at 100.25. Null where it has not traded.
+ * @param {V1.Order} order @param {ApiEvent[]} events @param {Instrument} instrument
+ */
 function tradedText(order, events, instrument) {
   const average = instrument.averagePrice(order);
   if (average === null) return null;
   const all = order.filled_quantity === order.quantity;
   const quantity = all ? grouped(order.quantity) : `${grouped(order.filled_quantity)} of ${grouped(order.quantity)}`;
-  const trades = events.filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
+  const trades = events.filter((event) => event.event === "trade").filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
   const prices = new Set(trades.map((trade) => trade.price));
   const at = prices.size === 1 ? "at" : "at an average price of";
   return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${instrument.goods} ${at} ${instrument.withQuote(instrument.showPrice(average))}${asNo(order.side, instrument.price(average), instrument)}.`;

@@ -1,10 +1,13 @@
 // Checks a ticket by the rules of the exchange (engine/SEMANTICS.md), so that most mistakes show while they are typed. The
 // exchange still decides: only it knows all orders.
 
+import { known } from "../basics/checks.js";
 import { formatUnits, parseSigned } from "../basics/format.js";
 import { fits, readNumber } from "../basics/typed_numbers.js";
 
-/** Times in force by order type, the default first. */
+/** @typedef {{decimals: number, allows: (unit: string) => boolean}} Kind */
+
+/** Times in force by order type, the default first. @type {Record<string, string[]>} */
 export const TIMES_IN_FORCE = {
   limit: ["gtc", "ioc", "fok", "day", "gtd"],
   market: ["ioc", "fok"],
@@ -23,6 +26,7 @@ const HUNDRED_PERCENT = 10_000n;
 /** Every integer of the engine fits a signed 64-bit field. */
 const MOST_UNITS = 2n ** 63n - 1n;
 
+/** @param {string} type */
 export function fieldsOf(type) {
   return {
     price: HAS_PRICE.has(type),
@@ -32,24 +36,24 @@ export function fieldsOf(type) {
   };
 }
 
+/** @param {string} type @param {string} timeInForce */
 export function mayPostOnly(type, timeInForce) {
   return (type === "limit" || type === "iceberg") && RESTS.has(timeInForce);
 }
 
 /**
- * Checks `ticket`, texts as they were typed: {side, type, price, stopPrice, quantity, displayQuantity, timeInForce,
- * postOnly, expireTime}, and perhaps {trailingPercent, takeProfit, stopLoss, isNo}. With `isNo`, the prices are those of No
- * (questions.js). Returns {errors, command, exits, units}: errors by
- * field; the fields of the command `new`, null with errors; the orders that start when it is filled; {price, stopPrice, quantity},
- * each null where it is missing or wrong.
+ * Checks a ticket. Returns the `errors`, the `command` (null if there are errors), the `exits` that start when it is filled, and
+ * the `units` of its numbers.
+ * @param {TypedTicket} ticket @param {Instrument} instrument @param {number} now
  */
 export function checkTicket(ticket, instrument, now) {
+  /** @type {Errors} */
   const errors = {};
   const has = fieldsOf(ticket.type);
   const joinsAuction = instrument.status === "auction" && !has.stopPrice;
   const price = has.price ? checkPrice(ticket.price, instrument, "price", errors, joinsAuction) : null;
   const trails = has.trailingPercent && isGiven(ticket.trailingPercent);
-  const trailing = trails ? checkTrailing(ticket.trailingPercent, errors) : null;
+  const trailing = trails ? checkTrailing(ticket.trailingPercent ?? "", errors) : null;
   const hasStopPrice = has.stopPrice && (!trails || isGiven(ticket.stopPrice));
   const stopPrice = hasStopPrice ? checkPrice(ticket.stopPrice, instrument, "stopPrice", errors) : null;
   const quantity = checkQuantity(ticket.quantity, instrument, "quantity", errors);
@@ -63,13 +67,14 @@ export function checkTicket(ticket, instrument, now) {
   if (price !== null && quantity !== null) checkNotional((ticket.isNo ? instrument.width - price : price) * quantity, instrument, errors);
   const exits = checkExits(ticket, price ?? (trails ? null : stopPrice), instrument, errors);
   if (Object.keys(errors).length > 0) return { errors, command: null, exits, units };
+  /** @type {NewOrder} */
   const command = {
     op: "new",
     symbol: instrument.symbol,
     side: ticket.side,
     order_type: ticket.type === "iceberg" ? "limit" : ticket.type,
     time_in_force: ticket.timeInForce,
-    quantity: instrument.quantity(quantity),
+    quantity: instrument.quantity(known(quantity)),
   };
   if (price !== null) command.price = instrument.price(price);
   if (stopPrice !== null) command.stop_price = instrument.price(stopPrice);
@@ -84,6 +89,7 @@ export function isGiven(text = "") {
   return text.trim() !== "";
 }
 
+/** @param {bigint} notional @param {Instrument} instrument @param {Errors} errors */
 function checkNotional(notional, instrument, errors) {
   const { minNotional: least, maxNotional: most } = instrument;
   const total = instrument.isQuestion ? "The total at the price of Yes" : instrument.isContract ? "The total above the floor" : "The total";
@@ -91,6 +97,7 @@ function checkNotional(notional, instrument, errors) {
   if (most !== null && notional > most) errors.quantity ??= `${total} must be at most ${instrument.showNotional(most)}`;
 }
 
+/** @param {string} text @param {Errors} errors */
 function checkTrailing(text, errors) {
   const units = checkNumber(text, { decimals: PERCENT_DECIMALS, allows: () => false }, "trailingPercent", errors);
   if (units === null || units < HUNDRED_PERCENT) return units;
@@ -98,13 +105,17 @@ function checkTrailing(text, errors) {
   return null;
 }
 
-/** The take-profit and the stop-loss, as far as they are given. `entryPrice` is null if it is not known. */
+/**
+ * The take-profit and the stop-loss, as far as they are given. `entryPrice` is null if it is not known.
+ * @param {TypedTicket} ticket @param {bigint | null} entryPrice @param {Instrument} instrument @param {Errors} errors
+ */
 function checkExits(ticket, entryPrice, instrument, errors) {
-  const [takeProfit, stopLoss] = ["takeProfit", "stopLoss"].map((name) =>
-    isGiven(ticket[name]) ? checkPrice(ticket[name], instrument, name, errors) : null,
+  const [takeProfit, stopLoss] = Object.entries({ takeProfit: ticket.takeProfit ?? "", stopLoss: ticket.stopLoss ?? "" }).map(([name, text]) =>
+    isGiven(text) ? checkPrice(text, instrument, name, errors) : null,
   );
   const buys = ticket.side === "buy";
   // On the wrong side, an exit would run as soon as it starts.
+  /** @param {string} name @param {bigint | null} price @param {bigint | null} other @param {boolean} mustBeAbove */
   const checkSide = (name, price, other, mustBeAbove) => {
     if (price === null || other === null || (mustBeAbove ? price > other : price < other)) return;
     errors[name] = `Must be ${mustBeAbove ? "above" : "below"} ${instrument.showPrice(other)}`;
@@ -112,13 +123,17 @@ function checkExits(ticket, entryPrice, instrument, errors) {
   checkSide("takeProfit", takeProfit, entryPrice ?? stopLoss, buys);
   checkSide("stopLoss", stopLoss, entryPrice, !buys);
   const side = buys ? "sell" : "buy";
+  /** @type {Exit[]} */
   const exits = [];
   if (takeProfit !== null) exits.push({ side, price: instrument.price(takeProfit) });
   if (stopLoss !== null) exits.push({ side, order_type: "stop", stop_price: instrument.price(stopLoss) });
   return exits;
 }
 
-/** The price in units, or null with an error that says what to write. With `takesBounds`, it may be a contract's floor or cap. */
+/**
+ * The price in units, or null with an error that says what to write. With `takesBounds`, it may be a contract's floor or cap.
+ * @param {string} text @param {Instrument} instrument @param {string} field @param {Errors} errors
+ */
 export function checkPrice(text, instrument, field, errors, takesBounds = false) {
   const units = instrument.isContract ? checkRange(text, instrument, field, errors, takesBounds) : checkNumber(text, priceKind(instrument), field, errors);
   if (units === null) return null;
@@ -131,6 +146,7 @@ export function checkPrice(text, instrument, field, errors, takesBounds = false)
   return units;
 }
 
+/** @param {string} text @param {Instrument} instrument @param {string} field @param {Errors} errors */
 export function checkQuantity(text, instrument, field, errors) {
   const units = checkNumber(text, quantityKind(instrument), field, errors);
   if (units === null) return null;
@@ -141,6 +157,7 @@ export function checkQuantity(text, instrument, field, errors) {
   return units;
 }
 
+/** @param {string} text @param {Instrument} instrument @param {string} field @param {Errors} errors @param {boolean} takesBounds */
 function checkRange(text, instrument, field, errors, takesBounds) {
   const units = typedPrice(text, instrument, field, errors);
   if (units === null) return null;
@@ -150,27 +167,38 @@ function checkRange(text, instrument, field, errors, takesBounds) {
   return null;
 }
 
-/** The units of a price as it was typed, whatever its tick and range. Null with an error if it cannot be read. */
+/**
+ * The units of a price as it was typed, whatever its tick and range. Null with an error if it cannot be read.
+ * @param {string} text @param {Instrument} instrument @param {Errors} [errors]
+ */
 export function typedPrice(text, instrument, field = "price", errors = {}) {
   const units = checkDecimal(text, priceKind(instrument), field, errors);
   return units === null ? null : units - instrument.floor;
 }
 
-/** The units of a quantity as it was typed, whatever its lot. Null unless it is a number of zero or more. */
+/**
+ * The units of a quantity as it was typed, whatever its lot. Null unless it is a number of zero or more.
+ * @param {string} text @param {Instrument} instrument
+ */
 export function typedQuantity(text, instrument) {
   const units = checkDecimal(text, quantityKind(instrument), "quantity", {});
   return units !== null && units < 0n ? null : units;
 }
 
-/** The kind of a field has its decimals, and says which units it allows. */
+/**
+ * The kind of a field has its decimals, and says which units it allows.
+ * @param {Instrument} instrument @returns {Kind}
+ */
 function priceKind({ priceDecimals, quoteAsset }) {
   return { decimals: priceDecimals, allows: (unit) => fits(unit, quoteAsset) };
 }
 
+/** @param {Instrument} instrument @returns {Kind} */
 function quantityKind({ quantityDecimals, goods }) {
   return { decimals: quantityDecimals, allows: (unit) => unit.toUpperCase() === goods.toUpperCase() };
 }
 
+/** @param {string} text @param {Kind} kind @param {string} field @param {Errors} errors */
 function checkDecimal(text, { decimals, allows }, field, errors) {
   const { number, doubt, units } = readNumber(text);
   const foreign = units.find((unit) => !allows(unit));
@@ -183,6 +211,7 @@ function checkDecimal(text, { decimals, allows }, field, errors) {
   return null;
 }
 
+/** @param {string} text @param {Kind} kind @param {string} field @param {Errors} errors */
 function checkNumber(text, kind, field, errors) {
   const units = checkDecimal(text, kind, field, errors);
   if (units === null) return null;
@@ -193,6 +222,7 @@ function checkNumber(text, kind, field, errors) {
   return units;
 }
 
+/** @param {bigint} quantity @param {Instrument} instrument @param {Errors} errors */
 function checkLimits(quantity, instrument, errors) {
   if (instrument.minQuantity !== null && quantity < instrument.minQuantity) {
     errors.quantity = `At least ${instrument.showQuantity(instrument.minQuantity)}`;
@@ -201,6 +231,7 @@ function checkLimits(quantity, instrument, errors) {
   }
 }
 
+/** @param {bigint} display @param {bigint} quantity @param {Instrument} instrument @param {Errors} errors */
 function checkDisplay(display, quantity, instrument, errors) {
   if (display >= quantity) {
     errors.displayQuantity = "Must be less than the quantity";
@@ -209,7 +240,10 @@ function checkDisplay(display, quantity, instrument, errors) {
   }
 }
 
-/** The local date and time of an <input type="datetime-local"> in nanoseconds, a BigInt. */
+/**
+ * The local date and time of an <input type="datetime-local"> in nanoseconds, a BigInt.
+ * @param {string} text @param {number} now @param {Errors} errors
+ */
 function checkExpiry(text, now, errors) {
   const milliseconds = Date.parse(text);
   if (Number.isNaN(milliseconds)) errors.expireTime = "Enter a date and time";

@@ -1,8 +1,9 @@
 // The ticket: checks an order while it is typed, says what it would cost, and sends it as one command.
 
 import { clusterClock } from "../basics/cluster_clock.js";
-import { byId, element, everyFrame, setText } from "../basics/dom.js";
-import { formatUnits, grouped, parseSigned } from "../basics/format.js";
+import { known } from "../basics/checks.js";
+import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
+import { formatUnits, grouped, unitsOf } from "../basics/format.js";
 import { shorter, showAmount } from "./funds.js";
 import { checkTicket, fieldsOf, isGiven, mayPostOnly, TIMES_IN_FORCE, typedPrice, typedQuantity } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
@@ -10,61 +11,71 @@ import { mirroredBook, mirroredOrder } from "./questions.js";
 import { timeInForceInWords } from "../basics/reasons.js";
 import { readNumber } from "../basics/typed_numbers.js";
 
-const NUMBERS = ["price", "stopPrice", "quantity", "displayQuantity"];
-const OPTIONAL = ["trailingPercent", "takeProfit", "stopLoss"];
-const PRICES = ["price", "stopPrice", "takeProfit", "stopLoss"];
+/** @typedef {(typeof NUMBERS)[number] | (typeof OPTIONAL)[number] | "expireTime"} FieldName */
+
+const NUMBERS = /** @type {const} */ (["price", "stopPrice", "quantity", "displayQuantity"]);
+const OPTIONAL = /** @type {const} */ (["trailingPercent", "takeProfit", "stopLoss"]);
+const PRICES = /** @type {const} */ (["price", "stopPrice", "takeProfit", "stopLoss"]);
+/** @type {Partial<Record<Status, string>>} */
+const CLOSED_WORDS = { halted: "Trading is halted", closed: "Market is closed", ended: "Market has ended" };
 
 export class Ticket {
   #form = byId("ticket");
-  #instrument = null;
-  #book = null;
+  /** Null until the page has a market. @type {{instrument: Instrument, book: LocalBook} | null} */
+  #shown = null;
+  /** @type {Balances | null} */
   #balances = null;
+  /** @type {Positions | null} */
   #positions = null;
   /** Whether the fields have the prices of No (questions.js). */
   #isNo = false;
-  /** What the account's orders cost in this instrument; null if they need no money. */
+  /** What the account's orders cost in this instrument; null if they need no money. @type {Costs | null} */
   #costs = null;
-  /** How much a market order that buys may cost; null if its quantity was typed. */
+  /** How much a market order that buys may cost; null if its quantity was typed. @type {bigint | null} */
   #spend = null;
+  /** @type {Set<string>} */
   #touched = new Set();
   /** Whether the user has typed or picked the price. */
   #isPriceChosen = false;
-  /** The chosen time in force of each order type. */
+  /** The chosen time in force of each order type. @type {Map<string, string>} */
   #times = new Map();
   #isReadOnly = false;
   #onSubmit;
 
-  /** `onSubmit(command, exits)`: the fields of a command `new`, but for the account and the client order id, and its exits. */
+  /**
+   * `onSubmit(command, exits)`: the fields of a command `new`, but for the account and the client order id, and its exits.
+   * @param {(command: NewOrder, exits: Exit[]) => void} onSubmit
+   */
   constructor(onSubmit) {
     this.#onSubmit = onSubmit;
     this.renderMarket = everyFrame(() => this.#renderMarket());
-    this.#form.addEventListener("input", (event) => this.#changed(event.target));
+    this.#form.addEventListener("input", ({ target }) => (target instanceof HTMLInputElement || target instanceof HTMLSelectElement) && this.#changed(target));
     this.#form.addEventListener("submit", (event) => {
       event.preventDefault();
       this.#submit();
     });
-    this.#form.addEventListener("click", (event) => {
-      const button = event.target.closest("[data-step]");
-      if (button !== null) this.#stepBy(button.parentElement.querySelector("input"), BigInt(button.dataset.step));
-    });
+    for (const button of allOf("[data-step]", this.#form)) {
+      button.addEventListener("click", () => this.#stepBy(known(button.parentElement?.querySelector("input")), BigInt(known(button.dataset.step))));
+    }
     this.#form.addEventListener("keydown", (event) => {
       const step = { ArrowUp: 1n, ArrowDown: -1n }[event.key];
-      if (step === undefined || !NUMBERS.includes(event.target.name)) return;
+      const input = NUMBERS.map((name) => this.#form.elements[name]).find((each) => each === event.target);
+      if (step === undefined || input === undefined) return;
       event.preventDefault();
-      this.#stepBy(event.target, event.shiftKey ? step * 10n : step);
+      this.#stepBy(input, event.shiftKey ? step * 10n : step);
     });
     this.#offerTimes();
   }
 
+  /** @param {Instrument} instrument @param {LocalBook} book */
   show(instrument, book) {
-    if (instrument.symbol !== this.#instrument?.symbol) {
+    if (instrument.symbol !== this.#shown?.instrument.symbol) {
       for (const name of [...NUMBERS, ...OPTIONAL]) this.#form.elements[name].value = "";
       this.#touched.clear();
       this.#spend = null;
       this.#isPriceChosen = false;
     }
-    this.#instrument = instrument;
-    this.#book = book;
+    this.#shown = { instrument, book };
     setText(byId("side-buy"), instrument.isQuestion ? "Yes" : `Buy ${instrument.baseAsset ?? ""}`.trim());
     setText(byId("side-sell"), instrument.isQuestion ? "No" : `Sell ${instrument.baseAsset ?? ""}`.trim());
     // A phone's keys for decimals have no minus.
@@ -75,7 +86,15 @@ export class Ticket {
     this.render();
   }
 
-  /** All three as in funds.js. */
+  get #instrument() {
+    return known(this.#shown).instrument;
+  }
+
+  get #book() {
+    return known(this.#shown).book;
+  }
+
+  /** @param {Balances} balances @param {Positions} positions @param {Costs | null} costs */
   showFunds(balances, positions, costs) {
     if (balances !== this.#balances) this.#spend = null;
     this.#balances = balances;
@@ -84,22 +103,27 @@ export class Ticket {
     this.renderMarket();
   }
 
-  /** Whether the key in use may not trade. */
+  /**
+   * Whether the key in use may not trade.
+   * @param {boolean} isReadOnly
+   */
   setReadOnly(isReadOnly) {
     this.#isReadOnly = isReadOnly;
     this.renderMarket();
   }
 
+  /** @param {Side} side */
   side(side) {
     this.#form.elements.side.value = side;
     this.#spend = null;
     this.render();
   }
 
+  /** @param {FieldName} name */
   focus(name) {
     const field = this.#form.elements[name];
     field.focus();
-    field.select?.();
+    field.select();
   }
 
   /** Focuses what is typed first. */
@@ -108,6 +132,7 @@ export class Ticket {
     this.focus(has.stopPrice ? "stopPrice" : has.price ? "price" : "quantity");
   }
 
+  /** @param {{price: bigint, quantity: bigint | null}} picked */
   take({ price, quantity }) {
     const has = fieldsOf(this.#type);
     if (has.price || has.stopPrice) {
@@ -123,6 +148,7 @@ export class Ticket {
     this.render();
   }
 
+  /** @param {NoticeKind} kind @param {string} title @param {string} text */
   report(kind, title, text) {
     const node = byId("last-report");
     node.dataset.kind = kind;
@@ -131,7 +157,7 @@ export class Ticket {
   }
 
   render() {
-    if (this.#instrument === null) return;
+    if (this.#shown === null) return;
     this.#followSide();
     const { type, timeInForce } = this.#read();
     this.#form.dataset.side = this.#form.elements.side.value;
@@ -140,7 +166,7 @@ export class Ticket {
     this.#fieldOf("expireTime").hidden = timeInForce !== "gtd";
     this.#fieldOf("postOnly").hidden = !mayPostOnly(type, timeInForce);
     const { errors } = this.#check();
-    for (const name of [...NUMBERS, ...OPTIONAL, "expireTime"]) this.#showError(name, this.#touched.has(name) ? errors[name] : undefined);
+    for (const name of /** @type {const} */ ([...NUMBERS, ...OPTIONAL, "expireTime"])) this.#showError(name, this.#touched.has(name) ? errors[name] : undefined);
     this.#renderMarket();
   }
 
@@ -162,7 +188,7 @@ export class Ticket {
 
   /** What depends on the market as well: the best price, the total, the warning, and whether orders are accepted. */
   #renderMarket() {
-    if (this.#book === null) return;
+    if (this.#shown === null) return;
     const market = this.#market;
     this.#fillInPrice(market);
     const { side, type, trailingPercent } = this.#read();
@@ -185,11 +211,15 @@ export class Ticket {
     setText(byId("submit-text"), closed ?? this.#summary());
   }
 
-  /** The price follows the market until the user begins an order. It never changes in an order that could be sent. */
+  /**
+   * The price follows the market until the user begins an order. It never changes in an order that could be sent.
+   * @param {LocalBook} market
+   */
   #fillInPrice(market) {
     const { price, quantity } = this.#form.elements;
     if (this.#isPriceChosen || quantity.value !== "" || document.activeElement === price) return;
     // The floor and the cap of a contract mean "at any price". Only the user may choose that.
+    /** @param {bigint | null} units */
     const isUsual = (units) => units !== null && units !== 0n && units !== this.#instrument.width;
     const units = [market.lastPrice, market.asks.best, market.bids.best].find(isUsual) ?? null;
     if (units === null || price.value === this.#instrument.price(units)) return;
@@ -197,11 +227,14 @@ export class Ticket {
     this.#showError("price", undefined);
   }
 
-  /** What is free, the fee, and the total with it. Returns a warning if the order needs more than is free. */
+  /**
+   * What is free, the fee, and the total with it. Returns a warning if the order needs more than is free.
+   * @param {bigint | null} notional @param {bigint | null} quantity @param {string} about
+   */
   #renderFunds(notional, quantity, about) {
     byId("share").hidden = byId("ticket-fee-row").hidden = this.#costs === null;
     if (this.#costs === null) return null;
-    const { base, quote } = this.#costs;
+    const [base, quote] = [known(this.#costs.base), this.#costs.quote];
     const { side, type } = this.#read();
     const buys = side === "buy";
     const free = this.#free;
@@ -219,7 +252,10 @@ export class Ticket {
     return isLacking ? `You have only ${showAmount(free, buys ? quote : base)}.` : null;
   }
 
-  /** In a contract: the stake for `traded`, its fee, and what it can pay. Returns a warning if the order surely needs too much. */
+  /**
+   * In a contract: the stake for `traded`, its fee, and what it can pay. Returns a warning if the order surely needs too much.
+   * @param {bigint | null} notional @param {bigint | null} traded @param {TicketUnits} ticketUnits @param {string} about
+   */
   #renderStakes(notional, traded, { price, quantity }, about) {
     const [costs, instrument] = [this.#costs, this.#instrument];
     byId("share").hidden = true;
@@ -231,25 +267,30 @@ export class Ticket {
     const { side, type } = this.#read();
     const isMarket = type === "market" || type === "stop";
     setText(byId("ticket-fee-label"), `Fee${isMarket ? "" : ", at most"} (${percent(costs.rate(isMarket))})`);
-    if (notional === null) return null;
+    if (notional === null || traded === null || quantity === null) return null;
     const { stake, fee, payout } = costs.stakes(side, notional, traded, isMarket);
     setText(byId("ticket-fee"), about + showAmount(fee, costs.quote));
     setText(byId("ticket-total"), about + showAmount(stake + fee, costs.quote));
     setText(byId("ticket-payout"), showAmount(payout, costs.quote));
-    const position = parseSigned(this.#positions.of(instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
+    const position = unitsOf(known(this.#positions).of(instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
     const closable = this.#form.elements.side.value === "buy" ? -position : position;
+    /** @param {bigint} units */
     const widthOf = (units) => costs.stakes(side, 0n, units, isMarket).payout;
     const needed = (price === null ? widthOf(quantity) : stake + fee) - (closable > 0n ? widthOf(closable) : 0n);
-    const free = this.#balances.free(costs.quote);
+    const free = known(this.#balances).free(costs.quote);
     // What orders of the other side hold may cover this one as well.
-    if (needed <= free + this.#balances.held(costs.quote)) return null;
+    if (needed <= free + known(this.#balances).held(costs.quote)) return null;
     return `${price === null ? `Without a price, this order needs ${showAmount(needed, costs.quote)}. ` : ""}You have only ${showAmount(free, costs.quote)}.`;
   }
 
-  /** Puts the slider where the typed quantity is. */
+  /**
+   * Puts the slider where the typed quantity is.
+   * @param {bigint | null} notional @param {bigint | null} quantity @param {bigint} free
+   */
   #showShare(notional, quantity, free) {
     const buys = this.#form.elements.side.value === "buy";
-    const [used, all] = buys ? [this.#costs.paid(notional ?? 0n, false), free] : [quantity ?? 0n, this.#costs.sells(free)];
+    const costs = known(this.#costs);
+    const [used, all] = buys ? [costs.paid(notional ?? 0n, false), free] : [quantity ?? 0n, costs.sells(free)];
     const share = all === 0n ? 0n : (used * 100n) / all;
     this.#form.elements.share.value = String(share > 100n ? 100n : share);
     setText(byId("share-text"), `${this.#form.elements.share.value}%`);
@@ -257,26 +298,31 @@ export class Ticket {
 
   /** What is free for an order of the chosen side. */
   get #free() {
-    return this.#balances.free(this.#form.elements.side.value === "buy" ? this.#costs.quote : this.#costs.base);
+    const { base, quote } = known(this.#costs);
+    return known(this.#balances).free(this.#form.elements.side.value === "buy" ? quote : known(base));
   }
 
-  /** Takes this part, in percent, of what is free. */
+  /**
+   * Takes this part, in percent, of what is free.
+   * @param {number} share
+   */
   #takeShare(share) {
     setText(byId("share-text"), `${share}%`);
     const { side, type } = this.#read();
     const money = (this.#free * BigInt(share)) / 100n;
+    const costs = known(this.#costs);
     let quantity;
     this.#spend = null;
     if (side === "sell") {
-      quantity = this.#costs.sells(money);
+      quantity = costs.sells(money);
     } else if (type === "market") {
       this.#spend = money;
-      quantity = boughtFor(money, this.#costs, this.#book);
+      quantity = boughtFor(money, costs, this.#book);
     } else {
       const price = this.#check().units.price ?? this.#book.asks.best ?? this.#book.lastPrice;
       if (price === null) return;
       this.#form.elements.price.value = this.#instrument.price(price);
-      quantity = this.#costs.buys(money, price, false);
+      quantity = costs.buys(money, price, false);
     }
     this.#form.elements.quantity.value = this.#instrument.quantity(quantity);
     this.render();
@@ -285,7 +331,7 @@ export class Ticket {
   /** Why no order can be entered now, or null. */
   #whyClosed() {
     if (this.#isReadOnly) return "Your key cannot trade";
-    return { halted: "Trading is halted", closed: "Market is closed", ended: "Market has ended" }[this.#book.status ?? this.#instrument.status] ?? null;
+    return CLOSED_WORDS[this.#book.status ?? this.#instrument.status] ?? null;
   }
 
   get #type() {
@@ -296,10 +342,11 @@ export class Ticket {
     return this.#instrument.isQuestion ? (this.#isNo ? "No" : "Yes") : this.#instrument.goods;
   }
 
+  /** @returns {TypedTicket} */
   #read() {
     const { side, type, price, stopPrice, quantity, displayQuantity, timeInForce, postOnly, expireTime } = this.#form.elements;
     return {
-      side: this.#isNo ? "buy" : side.value,
+      side: this.#isNo || side.value === "buy" ? "buy" : "sell",
       isNo: this.#isNo,
       type: type.value,
       price: price.value,
@@ -317,10 +364,12 @@ export class Ticket {
     return checkTicket(this.#read(), this.#instrument, clusterClock.now());
   }
 
+  /** @param {string} name */
   #fieldOf(name) {
-    return this.#form.querySelector(`[data-field="${name}"]`);
+    return allOf(`[data-field="${name}"]`, this.#form)[0];
   }
 
+  /** @param {FieldName} name @param {string | undefined} text */
   #showError(name, text) {
     setText(byId(`error-${name}`), text ?? "");
     const input = this.#form.elements[name];
@@ -332,7 +381,7 @@ export class Ticket {
     const { side, type, price, quantity } = this.#read();
     const verb = side === "buy" ? "Buy" : "Sell";
     const goods = this.#goods;
-    if (this.#spend !== null) return `${verb} ${goods} for ${showAmount(this.#spend, this.#costs.quote)}`;
+    if (this.#spend !== null) return `${verb} ${goods} for ${showAmount(this.#spend, known(this.#costs).quote)}`;
     const count = typedQuantity(quantity, this.#instrument);
     const what = count === null ? goods : `${readNumber(quantity).number} ${goods}`;
     if (type === "market") return `${verb} ${what} at market`;
@@ -341,6 +390,7 @@ export class Ticket {
     return units === null ? `${verb} ${what}` : `${verb} ${what} at ${this.#instrument.withQuote(this.#instrument.showPrice(units))}`;
   }
 
+  /** @param {HTMLInputElement | HTMLSelectElement} input */
   #changed(input) {
     if (input.name === "share") {
       this.#takeShare(Number(input.value));
@@ -359,12 +409,16 @@ export class Ticket {
   #offerTimes() {
     const select = this.#form.elements.timeInForce;
     const times = TIMES_IN_FORCE[this.#type];
-    select.replaceChildren(...times.map((name) => element("option", { value: name }, timeInForceInWords(name, this.#instrument))));
+    select.replaceChildren(...times.map((name) => element("option", { value: name }, timeInForceInWords(name, this.#shown?.instrument))));
     select.value = this.#times.get(this.#type) ?? times[0];
   }
 
-  /** Up and down by ticks or lots, from the nearest one; an empty price starts at the best of the other side. */
+  /**
+   * Up and down by ticks or lots, from the nearest one; an empty price starts at the best of the other side.
+   * @param {HTMLInputElement} input @param {bigint} count
+   */
   #stepBy(input, count) {
+    if (this.#shown === null) return;
     const isPrice = input.name === "price" || input.name === "stopPrice";
     const step = isPrice ? this.#instrument.tick : this.#instrument.lot;
     const market = this.#market;
@@ -380,43 +434,57 @@ export class Ticket {
   }
 
   #submit() {
-    if (this.#instrument === null || byId("submit").disabled) return;
+    if (this.#shown === null || byId("submit").disabled) return;
     const { errors, command, exits } = this.#check();
     if (command === null) {
       for (const name of Object.keys(errors)) this.#touched.add(name);
       this.render();
-      const first = [...this.#form.querySelectorAll("[aria-invalid]")][0];
+      const [first] = allOf("[aria-invalid]", this.#form);
       first?.focus();
-      first?.select?.();
+      if (first instanceof HTMLInputElement) first.select();
       return;
     }
     this.#touched.clear();
     if (this.#spend !== null) {
       delete command.quantity;
-      command.spend = formatUnits(this.#spend, this.#costs.quote.decimals);
+      command.spend = formatUnits(this.#spend, known(this.#costs).quote.decimals);
     }
+    /**
+     * @template {Exit} Order
+     * @param {Order} order
+     */
     const inBook = (order) => (this.#isNo ? mirroredOrder(order, this.#instrument) : order);
     this.#onSubmit(inBook(command), exits.map(inBook));
   }
 }
 
-/** A fee in ten-thousandths of a percent: 0.1%. */
+/**
+ * A fee in ten-thousandths of a percent: 0.1%.
+ * @param {bigint} fee
+ */
 function percent(fee) {
   return `${formatUnits(fee, 4).replace(/\.?0+$/, "")}%`;
 }
 
-/** What follows the price of a sell in a question: (No at 0.30). */
+/**
+ * What follows the price of a sell in a question: (No at 0.30).
+ * @param {Side} side @param {string | undefined} price @param {Instrument | undefined} instrument
+ */
 export function asNo(side, price, instrument) {
   return instrument?.isQuestion && side === "sell" && price !== undefined ? ` (No at ${instrument.otherPrice(price)})` : "";
 }
 
-/** An order in one line: Buy 5 ACME at 100.25. `instrument` is undefined while the page does not know it yet. */
+/**
+ * An order in one line: Buy 5 ACME at 100.25. `instrument` is undefined while the page does not know it yet.
+ * @param {Pick<NewOrder, keyof Exit | "symbol" | "quantity" | "spend" | "trailing_percent">} order @param {Instrument | undefined} instrument
+ */
 export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, trailing_percent: trailing, order_type: type }, instrument) {
   const goods = instrument?.goods ?? symbol;
+  /** @param {string} text */
   const money = (text) => instrument?.withQuote(grouped(text)) ?? grouped(text);
   if (spend !== undefined) return `Buy ${goods} for ${money(shorter(spend))} at market`;
   const stop = stopPrice === undefined ? "" : `, stop ${money(stopPrice)}`;
   const trail = trailing === undefined ? "" : `, trailing ${Number(trailing)}%`;
   const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${money(price)}`;
-  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(quantity)} ${goods}${at}${asNo(side, price, instrument)}${stop}${trail}`;
+  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(known(quantity))} ${goods}${at}${asNo(side, price, instrument)}${stop}${trail}`;
 }

@@ -2,13 +2,16 @@
 
 import { formatUnits } from "../basics/format.js";
 
+/** @typedef {TicketUnits & {side: Side, type: string, trails?: boolean}} Draft */
+/** @typedef {{notional: bigint | null, isEstimate: boolean, warning: string | null, traded?: bigint}} Estimate */
+
 /** A price further than this from the market is worth a warning. */
 const FAR_PERCENT = 2n;
 
 /**
- * `order` has {side, type, price, stopPrice, quantity}: units, null where nothing valid was typed. A stop may have `trails`.
- * Returns {notional, isEstimate, warning}; notional and warning are null where there is nothing to tell. If a market order
+ * Estimates an order. `notional` and `warning` are null if there is nothing to tell. If a market order
  * cannot trade in full, `traded` is the quantity of the notional.
+ * @param {Draft} order @param {Instrument} instrument @param {LocalBook} book @returns {Estimate}
  */
 export function estimate(order, instrument, book) {
   const { type, price, stopPrice, quantity } = order;
@@ -21,12 +24,15 @@ export function estimate(order, instrument, book) {
   };
 }
 
-/** About how much a market order buys for `money`, with the fee; `costs` as in funds.js. */
+/**
+ * About how much a market order buys for `money`, with the fee; `costs` as in funds.js.
+ * @param {bigint} money @param {Costs} costs @param {LocalBook} book
+ */
 export function boughtFor(money, costs, book) {
   let left = money;
   let bought = 0n;
   for (const price of book.asks.prices) {
-    const there = book.asks.quantities.get(price);
+    const there = book.asks.quantityAt(price);
     const affordable = costs.buys(left, price, true);
     if (affordable < there) return bought + affordable;
     left -= costs.paid(price * there, true);
@@ -35,7 +41,10 @@ export function boughtFor(money, costs, book) {
   return bought;
 }
 
-/** Walks the book as the exchange would. Hidden quantity is not in it, and others may be faster. */
+/**
+ * Walks the book as the exchange would. Hidden quantity is not in it, and others may be faster.
+ * @param {Draft} draft @param {Instrument} instrument @param {LocalBook} book @returns {Estimate}
+ */
 function estimateMarket({ side, quantity }, instrument, book) {
   const levels = oppositeOf(side, book);
   if (quantity === null || book.status === "auction") return { notional: null, isEstimate: true, warning: null };
@@ -44,14 +53,14 @@ function estimateMarket({ side, quantity }, instrument, book) {
   let last = levels.best;
   for (const price of levels.prices) {
     if (left === 0n) break;
-    const there = levels.quantities.get(price);
+    const there = levels.quantityAt(price);
     const taken = there < left ? there : left;
     left -= taken;
     notional += taken * price;
     last = price;
   }
   let warning = null;
-  if (last === null) warning = `No ${side === "buy" ? "sell" : "buy"} orders: nothing would trade now.`;
+  if (last === null || levels.best === null) warning = `No ${side === "buy" ? "sell" : "buy"} orders: nothing would trade now.`;
   else if (left > 0n) warning = `Only ${instrument.showQuantity(quantity - left)} of ${instrument.showQuantity(quantity)} can trade now.`;
   else if (isFar(side, last, levels.best, instrument)) {
     warning = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best, instrument)} from the best price.`;
@@ -59,10 +68,14 @@ function estimateMarket({ side, quantity }, instrument, book) {
   return { notional: notional === 0n ? null : notional, isEstimate: true, warning, traded: quantity - left };
 }
 
-/** A buy limit far above the market, or a sell limit far below it. */
+/**
+ * A buy limit far above the market, or a sell limit far below it.
+ * @param {Draft} draft @param {Instrument} instrument @param {LocalBook} book
+ */
 function priceWarning({ side, type, price, stopPrice }, instrument, book) {
   if (price === null) return null;
   const best = book.status === "auction" ? null : oppositeOf(side, book).best;
+  /** @type {[bigint | null, string]} */
   let market;
   if (type === "stop_limit") market = [stopPrice, "the stop price"];
   else if (best !== null) market = [best, side === "buy" ? "the best ask" : "the best bid"];
@@ -72,6 +85,7 @@ function priceWarning({ side, type, price, stopPrice }, instrument, book) {
   return `This price is ${distance(price, reference, instrument)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
 }
 
+/** @param {Draft} draft @param {Instrument} instrument @param {LocalBook} localBook */
 function stopWarning({ side, stopPrice, trails }, instrument, { lastPrice }) {
   if (stopPrice === null || lastPrice === null) return null;
   const triggers = side === "buy" ? lastPrice >= stopPrice : lastPrice <= stopPrice;
@@ -79,17 +93,24 @@ function stopWarning({ side, stopPrice, trails }, instrument, { lastPrice }) {
   return `The last price, ${instrument.showPrice(lastPrice)}, has already reached this stop price: the order ${trails ? "starts to trail" : "is triggered"} at once.`;
 }
 
+/** @param {Side} side @param {LocalBook} book */
 function oppositeOf(side, book) {
   return side === "buy" ? book.asks : book.bids;
 }
 
-/** A question is measured by its range, since one tick is a large part of a low price. */
+/**
+ * A question is measured by its range, since one tick is a large part of a low price.
+ * @param {Side} side @param {bigint} price @param {bigint} reference @param {Instrument} instrument
+ */
 function isFar(side, price, reference, instrument) {
   const worse = side === "buy" ? price - reference : reference - price;
   return worse * 100n > (instrument.isQuestion ? instrument.width : reference) * FAR_PERCENT;
 }
 
-/** How far one price is from another, in percent: 12.5%. In a contract it is the difference. */
+/**
+ * How far one price is from another, in percent: 12.5%. In a contract it is the difference.
+ * @param {bigint} price @param {bigint} reference @param {Instrument} instrument
+ */
 function distance(price, reference, instrument) {
   const apart = price > reference ? price - reference : reference - price;
   if (instrument.isContract) return instrument.showDistance(apart);

@@ -1,16 +1,18 @@
 // The open orders and fills of one account, kept up to date from the channel `orders`.
 
+/** @typedef {(symbol: string, one: string, other: string, sign: bigint) => string} AddDecimals */
+
 const OPEN = new Set(["open", "untriggered", "inactive"]);
 const FILLS_KEPT = 500;
 
 export class OwnOrders {
-  /** Open orders by id, each as GET /v1/orders has it. */
+  /** Open orders by id, each as GET /v1/orders has it. @type {Map<number, V1.Order & {enteredAt?: number}>} */
   orders = new Map();
-  /** The latest first. */
+  /** The latest first. @type {Fill[]} */
   fills = [];
-  /** The log index of the last message; null before the first snapshot. */
+  /** The log index of the last message; null before the first snapshot. @type {number | null} */
   position = null;
-  /** Why the orders cannot be shown, or null. */
+  /** Why the orders cannot be shown, or null. @type {string | null} */
   problem = null;
   #account;
   #addDecimals;
@@ -20,6 +22,7 @@ export class OwnOrders {
   /**
    * `addDecimals(symbol, one, other, sign)` adds quantities of that symbol, given as texts: one + sign × other. `onFill(fill)`
    * gets each fill, `onEnd(order)` each order that ended in another way.
+   * @param {string} account @param {{addDecimals: AddDecimals, onFill?: (fill: Fill) => void, onEnd?: (order: OrderEvent) => void}} calls
    */
   constructor(account, { addDecimals, onFill = () => {}, onEnd = () => {} }) {
     this.#account = account;
@@ -32,7 +35,10 @@ export class OwnOrders {
     this.position = null;
   }
 
-  /** Updates come in log order, so one that is not later than `position` was applied already. */
+  /**
+   * Updates come in log order, so one that is not later than `position` was applied already.
+   * @param {OrdersMessage} message
+   */
   apply(message) {
     if (message.type === "snapshot") {
       this.orders = new Map(message.orders.map((order) => [order.order_id, order]));
@@ -47,21 +53,28 @@ export class OwnOrders {
     return true;
   }
 
-  /** Adds fills of the history, as GET /v1/fills has them: the latest first. */
+  /**
+   * Adds fills of the history, as GET /v1/fills has them: the latest first.
+   * @param {V1.Fill[]} fills
+   */
   addPast(fills) {
     const known = new Set(this.fills.map(nameOf));
     const past = fills.map((fill) => ({ ...fill, role: fill.liquidity })).filter((fill) => !known.has(nameOf(fill)));
     this.fills = [...this.fills, ...past].sort((one, other) => other.trade_id - one.trade_id).slice(0, FILLS_KEPT);
   }
 
-  /** {buy: Map(price → quantity), sell: …} of what rests in one book, texts as they came. */
+  /**
+   * The orders that rest in one book.
+   * @param {string} symbol
+   */
   restingIn(symbol) {
     return [...this.orders.values()].filter((order) => order.symbol === symbol && order.status === "open" && order.price !== undefined);
   }
 
+  /** @param {ApiEvent} event */
   #applyEvent(event) {
     if (event.event === "trade") this.#applyTrade(event);
-    else if (event.order_id !== undefined && event.event?.startsWith("order_") && event.event !== "order_rejected") {
+    else if ("leaves_quantity" in event) {
       const before = this.orders.get(event.order_id);
       if (OPEN.has(event.status)) {
         const enteredAt = event.event === "order_accepted" && event.status !== "inactive" ? event.log_index : before?.enteredAt;
@@ -69,14 +82,17 @@ export class OwnOrders {
         this.orders.set(event.order_id, { ...before, ...event, enteredAt });
       } else {
         this.orders.delete(event.order_id);
-        if (event.status !== "filled" && event.duplicate !== true) this.#onEnd(event);
+        if (event.status !== "filled" && !("duplicate" in event)) this.#onEnd(event);
       }
     }
   }
 
-  /** The account may be on both sides. */
+  /**
+   * The account may be on both sides.
+   * @param {V1.Trade} trade
+   */
   #applyTrade(trade) {
-    for (const role of ["maker", "taker"]) {
+    for (const role of /** @type {const} */ (["maker", "taker"])) {
       if (trade[`${role}_account`] !== this.#account) continue;
       const orderId = trade[`${role}_order_id`];
       const side = role === "taker" ? trade.taker_side : trade.taker_side === "buy" ? "sell" : "buy";
@@ -97,6 +113,7 @@ export class OwnOrders {
   }
 }
 
+/** @param {Fill} fill */
 function nameOf(fill) {
   return `${fill.trade_id} ${fill.order_id}`;
 }

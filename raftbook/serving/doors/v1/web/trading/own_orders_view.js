@@ -1,20 +1,34 @@
 // The tables of open orders and fills, with the buttons to cancel and change orders.
 
+import { known } from "../basics/checks.js";
 import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
 import { grouped, parseUnits, shareOf, showTime } from "../basics/format.js";
 import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
 
+/** @typedef {ReturnType<typeof makeRow>} Row */
+
+/**
+ * @typedef {object} OrderActions
+ * @property {(order: V1.Order) => Promise<void>} cancel
+ * @property {(order: V1.Order, typed: {price: string | null, quantity: string}) => Promise<boolean>} replace
+ * @property {() => void} cancelAll
+ * @property {() => void} loadEnded
+ * @property {(fill: Fill) => void} saveReceipt
+ */
+
 const MOST_ROWS = 200;
 
 export class OwnOrdersView {
+  /** @type {OwnOrders | null} */
   #orders = null;
+  /** @type {Map<number, Row>} */
   #rows = new Map();
   #fillsShown = "";
   #body = byId("order-rows");
   #actions;
   #instrumentOf;
 
-  /** `actions` are {cancel(order), replace(order, {price, quantity}), cancelAll(), loadEnded()}; `instrumentOf(symbol)`. */
+  /** @param {OrderActions} actions @param {InstrumentOf} instrumentOf */
   constructor(actions, instrumentOf) {
     this.#actions = actions;
     this.#instrumentOf = instrumentOf;
@@ -23,6 +37,7 @@ export class OwnOrdersView {
     this.#startTabs();
   }
 
+  /** @param {OwnOrders} orders */
   show(orders) {
     this.#orders = orders;
     this.#fillsShown = "";
@@ -35,10 +50,13 @@ export class OwnOrdersView {
     if (this.#orders === null) return;
     const orders = [...this.#orders.orders.values()].sort(latestFirst).slice(0, MOST_ROWS);
     const shown = new Set(orders.map((order) => order.order_id));
-    for (const [id, row] of this.#rows) if (!shown.has(id)) (row.remove(), this.#rows.delete(id));
+    for (const [id, row] of this.#rows) {
+      if (shown.has(id)) continue;
+      row.remove();
+      this.#rows.delete(id);
+    }
     orders.forEach((order, index) => {
-      let row = this.#rows.get(order.order_id);
-      if (row === undefined) this.#rows.set(order.order_id, (row = this.#makeRow(order)));
+      const row = this.#rows.get(order.order_id) ?? this.#addRow(order);
       this.#fill(row, order);
       row.toggleAttribute("data-follows", order.list_id !== undefined && order.list_id === orders[index - 1]?.list_id);
       if (this.#body.children[index] !== row) this.#body.insertBefore(row, this.#body.children[index] ?? null);
@@ -48,50 +66,36 @@ export class OwnOrdersView {
     const empty = byId("orders-empty");
     empty.hidden = orders.length > 0;
     setText(empty, this.#orders.problem ?? (this.#orders.position === null ? "Loading …" : "No open orders"));
-    this.#renderFills();
+    this.#renderFills(this.#orders.fills);
   }
 
-  #makeRow(order) {
-    const row = element("tr", { "data-order": order.order_id, "data-list": order.list_id });
-    row.parts = {};
-    for (const [name, className] of [
-      ["symbol", "of-symbol"],
-      ["side", "of-side"],
-      ["type", "of-type"],
-      ["price", "number of-price"],
-      ["quantity", "number of-quantity"],
-      ["filled", "number of-filled"],
-      ["force", "of-force"],
-      ["status", "of-status"],
-    ]) {
-      row.parts[name] = row.appendChild(element("td", { class: className }));
-    }
-    row.bar = element("i");
-    row.filledText = element("span");
-    row.parts.filled.append(element("span", { class: "filled" }, row.filledText, row.bar));
-    row.buttons = element("td", { class: "actions of-actions" });
-    row.append(row.buttons);
+  /** @param {V1.Order} order */
+  #addRow(order) {
+    const row = makeRow(order);
     this.#offerActions(row, order.order_id);
+    this.#rows.set(order.order_id, row);
     return row;
   }
 
+  /** @param {Row} row @param {number} id */
   #offerActions(row, id) {
     row.editing = false;
-    const order = () => this.#orders.orders.get(id);
     const edit = element("button", { type: "button", title: "Change price or quantity", "aria-label": `Change order ${id}` }, icon("edit"));
-    edit.addEventListener("click", () => this.#edit(row, order()));
+    edit.addEventListener("click", () => this.#edit(row, row.order));
     const title = row.dataset.list === undefined ? "Cancel" : "Cancel it and the other orders of its list";
     const cancel = element("button", { type: "button", class: "cancel", title, "aria-label": `Cancel order ${id}` }, icon("close"));
     cancel.addEventListener("click", async () => {
       cancel.disabled = true;
-      await this.#actions.cancel(order());
+      await this.#actions.cancel(row.order);
       cancel.disabled = false;
     });
     row.buttons.replaceChildren(edit, cancel);
   }
 
+  /** @param {Row} row @param {V1.Order} order */
   #fill(row, order) {
     const { parts } = row;
+    row.order = order;
     const decimals = this.#instrumentOf(order.symbol)?.quantityDecimals ?? 0;
     setText(parts.symbol, order.symbol);
     setText(parts.side, order.side === "buy" ? "Buy" : "Sell");
@@ -105,16 +109,21 @@ export class OwnOrdersView {
     }
     setText(row.filledText, grouped(order.filled_quantity));
     const share = shareOf(parseUnits(order.filled_quantity, decimals) ?? 0n, parseUnits(order.quantity, decimals) ?? 1n);
-    if (row.share !== share) row.bar.style.setProperty("--share", (row.share = share));
+    if (row.share !== share) row.bar.style.setProperty("--share", String(share));
+    row.share = share;
     setText(parts.force, order.post_only ? `${order.time_in_force.toUpperCase()} · post only` : order.time_in_force.toUpperCase());
     parts.force.title = timeInForceInWords(order.time_in_force, this.#instrumentOf(order.symbol)) ?? "";
     setText(parts.status, statusOf(order));
   }
 
-  /** Turns price and quantity into fields. Enter saves, Escape discards. */
+  /**
+   * Turns price and quantity into fields. Enter saves, Escape discards.
+   * @param {Row} row @param {V1.Order} order
+   */
   #edit(row, order) {
     row.editing = true;
-    const inputmode = this.#instrumentOf(order.symbol)?.floor < 0n ? "text" : "decimal";
+    const inputmode = (this.#instrumentOf(order.symbol)?.floor ?? 0n) < 0n ? "text" : "decimal";
+    /** @param {string} label @param {string} value */
     const field = (label, value) => element("input", { value, inputmode, "aria-label": `${label} of order ${order.order_id}` });
     // The exchange sets the price of a stop that buys.
     const price = order.price === undefined || order.order_type === "stop" ? null : field("Price", order.price);
@@ -132,7 +141,7 @@ export class OwnOrdersView {
       if (accepted) leave();
       else (price ?? quantity).focus();
     };
-    for (const input of [price, quantity].filter(Boolean)) {
+    for (const input of [price, quantity].filter((each) => each !== null)) {
       input.addEventListener("keydown", (event) => {
         event.stopPropagation();
         if (event.key === "Enter") save();
@@ -147,14 +156,15 @@ export class OwnOrdersView {
     (price ?? quantity).select();
   }
 
+  /** @param {Fill} fill */
   #receiptButton(fill) {
     const button = element("button", { type: "button", class: "quiet", title: "Save a receipt that the voters have signed" }, "Receipt");
     button.addEventListener("click", () => this.#actions.saveReceipt(fill));
     return button;
   }
 
-  #renderFills() {
-    const { fills } = this.#orders;
+  /** @param {Fill[]} fills */
+  #renderFills(fills) {
     setText(byId("fill-count"), String(fills.length));
     byId("fills-empty").hidden = fills.length > 0;
     // New fills come first, and past ones last.
@@ -179,7 +189,10 @@ export class OwnOrdersView {
     );
   }
 
-  /** `orders` have ended, the latest first, as GET /v1/orders?status=closed has them. */
+  /**
+   * `orders` have ended, the latest first, as GET /v1/orders?status=closed has them.
+   * @param {V1.EndedOrder[]} orders
+   */
   showEnded(orders) {
     byId("ended-empty").hidden = orders.length > 0;
     byId("ended-rows").replaceChildren(
@@ -200,12 +213,13 @@ export class OwnOrdersView {
   }
 
   #startTabs() {
-    const tabs = ["tab-open", "tab-fills", "tab-ended", "tab-balances"].map(byId);
+    const tabs = ["tab-open", "tab-fills", "tab-ended", "tab-balances"].map((id) => byId(id));
+    /** @param {HTMLElement} chosen */
     const choose = (chosen) => {
       for (const tab of tabs) {
         tab.setAttribute("aria-selected", String(tab === chosen));
         tab.tabIndex = tab === chosen ? 0 : -1;
-        byId(tab.getAttribute("aria-controls")).hidden = tab !== chosen;
+        byId(known(tab.getAttribute("aria-controls"))).hidden = tab !== chosen;
       }
       if (chosen.id === "tab-ended") this.#actions.loadEnded();
     };
@@ -215,7 +229,7 @@ export class OwnOrdersView {
         if (event.key !== "ArrowLeft" && event.key !== "ArrowRight") return;
         const shown = tabs.filter((each) => !each.hidden);
         const step = event.key === "ArrowLeft" ? -1 : 1;
-        const other = shown.at((shown.indexOf(tab) + step) % shown.length);
+        const other = shown[(shown.indexOf(tab) + step + shown.length) % shown.length];
         choose(other);
         other.focus();
       });
@@ -223,11 +237,32 @@ export class OwnOrdersView {
   }
 }
 
-/** The orders of a list stay together, in their own sequence. */
+/**
+ * The row keeps the order that it shows. So its buttons also work if the order has ended since the last frame.
+ * @param {V1.Order} order
+ */
+function makeRow(order) {
+  const row = element("tr", { "data-order": order.order_id, "data-list": order.list_id });
+  /** @type {Record<string, HTMLElement>} */
+  const parts = {};
+  for (const name of ["symbol", "side", "type", "price", "quantity", "filled", "force", "status"]) {
+    parts[name] = row.appendChild(element("td", { class: `${["price", "quantity", "filled"].includes(name) ? "number " : ""}of-${name}` }));
+  }
+  const [bar, filledText] = [element("i"), element("span")];
+  parts.filled.append(element("span", { class: "filled" }, filledText, bar));
+  const buttons = row.appendChild(element("td", { class: "actions of-actions" }));
+  return Object.assign(row, { order, parts, bar, filledText, buttons, share: -1, editing: false });
+}
+
+/**
+ * The orders of a list stay together, in their own sequence.
+ * @param {V1.Order} one @param {V1.Order} other
+ */
 function latestFirst(one, other) {
   return (other.list_id ?? other.order_id) - (one.list_id ?? one.order_id) || one.order_id - other.order_id;
 }
 
+/** @param {V1.Order} order */
 function statusOf({ status, trailing_since: trailingSince }) {
   if (status === "untriggered") return trailingSince === undefined ? "Waiting for stop" : "Trailing";
   return status === "inactive" ? "Waiting for entry" : "Open";

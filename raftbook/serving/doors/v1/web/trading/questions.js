@@ -3,20 +3,28 @@
 
 import { LocalBook } from "../market/book.js";
 
-/** The book with the prices of No. Its asks are the bids for Yes. */
+/**
+ * The book with the prices of No. Its asks are the bids for Yes.
+ * @param {LocalBook} book @param {Instrument} instrument
+ */
 export function mirroredBook(book, instrument) {
   const mirror = new LocalBook(instrument);
   for (const [from, to] of [[book.bids, mirror.asks], [book.asks, mirror.bids]]) {
-    for (const price of from.prices) to.set(instrument.width - price, from.quantities.get(price));
+    for (const price of from.prices) to.set(instrument.width - price, from.quantityAt(price));
   }
   mirror.status = book.status;
   mirror.lastPrice = book.lastPrice === null ? null : instrument.width - book.lastPrice;
   return mirror;
 }
 
-/** The same order on the other side of the mirror. */
+/**
+ * The same order on the other side of the mirror.
+ * @template {Exit} Order
+ * @param {Order} order @param {Instrument} instrument @returns {Order}
+ */
 export function mirroredOrder(order, instrument) {
   const mirrored = { ...order, side: order.side === "buy" ? "sell" : "buy" };
-  for (const name of ["price", "stop_price"]) if (order[name] !== undefined) mirrored[name] = instrument.otherPrice(order[name]);
+  if (order.price !== undefined) mirrored.price = instrument.otherPrice(order.price);
+  if (order.stop_price !== undefined) mirrored.stop_price = instrument.otherPrice(order.stop_price);
   return mirrored;
 }
