@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import Final
@@ -78,6 +78,11 @@ class _Socket:
             return range(0)
         self._unanswered += sum(request is not None for _, request in steps)
         return range(first_sequence, first_sequence + len(steps))
+
+    def read(
+        self, _size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /
+    ) -> None:
+        self._node.later(POLL_S, lambda: then([*begin()]))
 
     def add_idle_sessions(self) -> None:
         for account in (f"idle-{number}" for number in range(IDLE_SESSIONS)):

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from math import inf
-from typing import Final, NamedTuple, Protocol, runtime_checkable
+from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.errors import ProblemError, RaftbookError
@@ -84,6 +84,18 @@ class UpdateChannel(Protocol):
         """`updates` are the next ones after `position`. There is at least one."""
 
 
+@runtime_checkable
+class DeferringChannel(Protocol):
+    """A channel whose positions are sequences of a symbol, and that tells a part of the updates with the last step."""
+
+    @property
+    def symbol(self) -> str: ...
+    def messages_of_step(
+        self, feed: Feed, updates: Sequence[FeedUpdate], untold: Any, /
+    ) -> tuple[Sequence[object], object]:
+        """Returns the messages, and what it has not told yet. That is None before the first step and after the last."""
+
+
 @dataclass(slots=True)
 class FeedFigures:
     """The number of subscriptions now, and since the node started: connections closed with 4008, messages, bytes."""
@@ -112,6 +124,8 @@ class Subscription:
     """Whose turns it takes."""
     waiting: asyncio.TimerHandle | asyncio.Task[None] | None = None
     """Set while it catches up, or while it is ahead of this node."""
+    untold: object = None
+    """What a DeferringChannel still owes it of the updates up to `position`."""
 
     @property
     def lacks_snapshot(self) -> bool:
@@ -139,6 +153,7 @@ class Group:
         self._of_symbol: MarketChannel | UpdateChannel | None = (
             channel if isinstance(channel, MarketChannel | UpdateChannel) else None
         )
+        self._deferring: DeferringChannel | None = channel if isinstance(channel, DeferringChannel) else None
         self._of_entries: EntryChannel | None = channel if isinstance(channel, EntryChannel) else None
         self._step_events = MERGED_STEP_EVENTS if interval_s and self._of_symbol is not None else STEP_EVENTS
         self._latest: tuple[int, int, Block] | None = None
@@ -160,9 +175,20 @@ class Group:
 
     def events_after(self, feed: Feed, position: int) -> int:
         """How many events a subscriber at `position` has to hear of. May stop counting beyond those of a step."""
-        if self._of_symbol is not None:
+        if self._of_symbol is not None or self._deferring is not None:
             return self.channel.head(feed) - position
         return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
+
+    def next_step(self, feed: Feed, position: int, untold: object) -> tuple[Block, int, object] | None:
+        """As `step_after`, for a subscriber that may be owed something. Also returns what it is owed afterwards."""
+        channel = self._deferring
+        if channel is not None and (untold is not None or self.events_after(feed, position) > self._step_events):
+            updates = self._updates_of_step(feed, channel.symbol, position)
+            if updates:
+                messages, untold = channel.messages_of_step(feed, updates, untold)
+                return self._encoded(messages), _last_sequence(updates[-1]), untold
+        step = self.step_after(feed, position)
+        return None if step is None else (*step, None)
 
     def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
         """As `block_after`, for the events of one step. Also returns the position after them."""
@@ -172,11 +198,15 @@ class Group:
         block = self.block_after(feed, position)
         return None if block is None else (block, self.channel.head(feed))
 
+    def _updates_of_step(self, feed: Feed, symbol: str, position: int) -> list[FeedUpdate]:
+        """Empty if the feed no longer has them."""
+        updates = feed.updates_after(symbol, position) or []
+        return updates[: bisect_left(updates, position + self._step_events, key=_last_sequence) + 1]
+
     def _first_updates(self, feed: Feed, position: int) -> tuple[Block, int] | None:
         channel = self._of_symbol
-        if channel is None or not (updates := feed.updates_after(channel.symbol, position)):
+        if channel is None or not (updates := self._updates_of_step(feed, channel.symbol, position)):
             return None
-        del updates[bisect_left(updates, position + self._step_events, key=_last_sequence) + 1 :]
         if isinstance(channel, MarketChannel):
             return self._of_updates(channel, feed, updates, position), _last_sequence(updates[-1])
         return self._encoded(channel.messages_of_updates(feed, position, updates)), _last_sequence(updates[-1])
@@ -336,12 +366,12 @@ class Delivery:
         group, feed = subscription.group, self._feed()
         head = group.channel.head(feed)
         if subscription.position < head:
-            step = group.step_after(feed, subscription.position)
+            step = group.next_step(feed, subscription.position, subscription.untold)
             if step is None:
                 subscription.waiting = None
                 self._join(subscription)
                 return True
-            block, subscription.position = step
+            block, subscription.position, subscription.untold = step
             self.figures.messages_sent += block.message_count
             self.figures.bytes_sent += len(block.frames)
             subscription.outlet.write_long([block.frames])
@@ -363,7 +393,7 @@ class Delivery:
             subscription.waiting.cancel()
             subscription.waiting = None
         group.members.pop(subscription, None)
-        group.joining[subscription] = None
+        group.joining[subscription], subscription.untold = None, None
         if group.writing is not None:
             return
         head, size = group.channel.head(feed), group.channel.size(feed)
@@ -497,18 +527,20 @@ class Delivery:
 
     def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
         head, figures = group.head, self.figures
-        step: tuple[Block, int] | None = None
+        step: tuple[Block, int, object] | None = None
         after: int | None = None
+        untold: object = None
         for subscription in list(group.members):
             position = subscription.position
             if position >= head:
                 continue
-            if position != after:
-                step, after = group.step_after(feed, position), position
+            if position != after or subscription.untold is not untold:
+                after, untold = position, subscription.untold
+                step = group.next_step(feed, position, untold)
             if step is None:
                 self._join(subscription)
                 continue
-            block, subscription.position = step
+            block, subscription.position, subscription.untold = step
             if subscription.position < head:
                 group.head, group.due_at = min(group.head, subscription.position), 0.0
                 self._has_news = self._is_behind = True

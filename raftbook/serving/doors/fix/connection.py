@@ -11,7 +11,7 @@ from typing import Protocol
 from structlog import get_logger
 
 from raftbook.serving.desk.feeds.alarm import Alarm
-from raftbook.serving.doors.fix.protocol.codec import Outgoing
+from raftbook.serving.doors.fix.protocol.codec import LongMessage, Outgoing
 from raftbook.serving.doors.fix.protocol.logon import Logon
 from raftbook.serving.doors.fix.protocol.session import Now, Session
 from raftbook.serving.server.connection import ClientConnection, ServerState
@@ -67,6 +67,10 @@ class FixConnection(ClientConnection):
 
     def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
         self.session.send(message)
+        self.wake()
+
+    def send_long(self, message: LongMessage) -> None:
+        self.session.send_long(message)
         self.wake()
 
     def wake(self) -> None:

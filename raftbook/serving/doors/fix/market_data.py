@@ -57,7 +57,7 @@ class DeskSink:
             self._connection.send(message)
 
     def write_pieces(self, pieces: Sequence[bytes], /) -> None:
-        self._connection.send(unpacked_long(pieces))
+        self._connection.send_long(unpacked_long(pieces))
 
     def end(self, code: int, reason: str) -> None:
         if code == NOT_AUTHENTICATED:
@@ -77,6 +77,12 @@ def count_request(caller: Caller, connection: FixConnection) -> bool:
             connection.wake_in(problem.retry_after_s)
         return False
     return True
+
+
+def log_out_for(error: Exception, what: str, connection: FixConnection) -> None:
+    """Ends a session whose large read of `what` has failed."""
+    problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
+    connection.log_out(f"the node could not read {what} ({problem.code}); try again")
 
 
 class MarketData:
@@ -126,7 +132,7 @@ class MarketData:
         while self._wanted and self._writing is None and not connection.session.backlog_bytes:
             size = self._wanted[0].size(feed)
             if self._slices.may_read_now(size):
-                connection.send(unpacked_long([*self._wanted.popleft().snapshot(feed)], self._route))
+                connection.send_long(unpacked_long([*self._wanted.popleft().snapshot(feed)], self._route))
             else:
                 self._writing = asyncio.create_task(self._write_snapshot(self._wanted[0], size))
 
@@ -135,10 +141,9 @@ class MarketData:
             pieces = await self._slices.pieces(
                 self._visit.caller.name, size, lambda: channel.snapshot(self._reads.feed)
             )
-            self._connection.send(unpacked_long(pieces, self._route))
+            self._connection.send_long(unpacked_long(pieces, self._route))
         except Exception as error:  # noqa: BLE001 (it ends this session and no other)
-            problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
-            self._connection.log_out(f"the node could not read the book ({problem.code}); try again")
+            log_out_for(error, "the book", self._connection)
         self._wanted.popleft()
         self._writing = None
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
 from raftbook.engine.exchange import Exchange
@@ -12,7 +13,7 @@ from raftbook.serving.desk.desk import Client
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.node_desk import NodeDesk, NodeVisit
 from raftbook.serving.doors.fix.connection import FixConnection
-from raftbook.serving.doors.fix.market_data import DeskSink, count_request
+from raftbook.serving.doors.fix.market_data import DeskSink, count_request, log_out_for
 from raftbook.serving.doors.fix.protocol.logged import LoggedSession
 from raftbook.serving.doors.fix.protocol.logon import Logon
 from raftbook.vocabulary.commands import SessionStep
@@ -26,6 +27,8 @@ class _DeskLog:
         self._reads = desk.reads
         self._visit = visit
         self._connection = connection
+        self._slices = desk.slices
+        self.reading: asyncio.Task[None] | None = None
 
     @property
     def exchange(self) -> Exchange:
@@ -44,6 +47,17 @@ class _DeskLog:
             self._connection.cut(problem.detail)  # A Logout would wait behind this request for ever.
         return range(0)
 
+    def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
+        async def read() -> None:
+            try:
+                then(await self._slices.values(self._visit.caller.name, size, begin))
+                self._connection.wake()
+            except Exception as error:  # noqa: BLE001 (it ends this session and no other)
+                log_out_for(error, "the orders", self._connection)
+            self.reading = None
+
+        self.reading = asyncio.create_task(read())
+
 
 class Trading:
     """An OpenService (connection.py). When its connection is gone, the door reviews it until it `is_done`."""
@@ -51,7 +65,7 @@ class Trading:
     def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection, logon: Logon, ticket: int) -> None:
         self._connection = connection
         self._visit = desk.visit(caller, Client(Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)))
-        log = _DeskLog(desk, self._visit, connection)
+        self._log = log = _DeskLog(desk, self._visit, connection)
         self._logged = LoggedSession(connection.session, logon, log, ticket, desk.reads.config.fix.max_resent_age_s)
 
     @property
@@ -77,4 +91,7 @@ class Trading:
             self._connection.wake()
 
     async def close(self) -> None:
+        reading, self._log.reading = self._log.reading, None
+        if reading is not None:
+            reading.cancel()
         await self._visit.close()

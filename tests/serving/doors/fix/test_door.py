@@ -169,6 +169,26 @@ async def test_books_of_every_depth_follow_the_exchange(monkeypatch, step_events
         assert "missed trades" in (await client.ask())[0]
 
 
+async def test_a_subscriber_to_the_best_levels_catches_up_in_steps(monkeypatch):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
+    async with Venue() as venue:
+        clients = [await venue.log_on(name) for name in ("alice", "bob")]
+        for price in (1, 2, 3, 4):
+            venue.order(Side.BUY, price, 5)
+        for client in clients:
+            await client.ask(BOOK.format("a", 1))
+        with monkeypatch.context() as busy:
+            busy.setattr(delivery.Delivery, "_deliver", lambda _: None)
+            for price in (4, 3):
+                venue.order(Side.SELL, price, 5)
+        venue.order(Side.SELL, 2, 1)
+        for client in clients:
+            *steps, last = await client.ask()
+            assert steps == [f"35=X|262=a|268=1|279=0|269=2|278={5 - at}|55=ACME|270={at}.00|271=5" for at in (4, 3)]
+            levels = "279=2|269=0|55=ACME|270=4.00|271=0|279=0|269=0|55=ACME|270=2.00|271=4"
+            assert last == f"35=X|262=a|268=3|279=0|269=2|278=3|55=ACME|270=2.00|271=1|{levels}"
+
+
 async def test_a_refused_logon_that_continues_a_session_is_only_logged_and_without_its_password():
     async with Venue(config_with_keys()) as venue:
         client = await venue.connect(target="RAFTBOOK")

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from raftbook.serving.doors.fix.protocol.codec import Numbered
+from raftbook.serving.doors.fix.protocol.codec import LongMessage, Numbered, Outgoing, Reader, framed_bytes
 from raftbook.serving.doors.fix.protocol.service import OwnNumbers, ReportsLostError
-from raftbook.serving.doors.fix.protocol.session import Now, Session
+from raftbook.serving.doors.fix.protocol.session import BYTES_A_POLL, Now, Session
 from tests.support.fix_text import has, stamp, texts_of, wire
 from tests.tiers import seeds
 
@@ -197,3 +197,21 @@ def test_random_messages_raise_nothing_and_leave_no_gap_in_the_numbers(seed):
         venue.poll()
     numbers = [text.split("|")[1] for text in venue.heard if not has(text, "43=Y")]
     assert numbers == [f"34={number}" for number in range(2, venue.next_outgoing)]
+
+
+def test_a_long_message_is_written_in_pieces_and_nothing_comes_between_them():
+    venue, reader = Venue(), Reader()
+    session = venue.session
+    session.receive(wire(f"35=A|49=alice|56=X|34=1|52={stamp(START_S)}|98=0|108=10"))
+    venue.poll()
+    pieces = [b"58=", *(bytes([letter]) * BYTES_A_POLL for letter in b"ab\xff"), b"", b"\x01"]
+    session.send_long(LongMessage("W", pieces))
+    session.send(Outgoing("0", ""))
+    written = list(iter(lambda: session.poll(venue.now), b""))
+    assert max(map(len, written)) < 2 * BYTES_A_POLL
+    whole, _, heartbeat = b"".join(written).rpartition(b"8=FIX")
+    body = whole[whole.index(b"35=") : -len(b"10=000\x01")]
+    assert body.endswith(b"".join(pieces))
+    assert whole == framed_bytes(body)
+    reader.feed(b"8=FIX" + heartbeat)
+    assert (reader.read().whole(34), session.backlog_bytes) == (3, 0)

@@ -10,7 +10,9 @@ import weakref
 import pytest
 
 from raftbook.cluster.member.lost_connections import SILENT_REPORTS
+from raftbook.errors import BusyError
 from raftbook.serving.doors.fix.protocol.logged import READ_A_POLL
+from raftbook.serving.server.formats import slices
 from raftbook.vocabulary.commands import NewOrder, SetAccountStatus, SetStatus
 from raftbook.vocabulary.types import (
     MOST_SESSIONS_OF_ACCOUNT,
@@ -23,6 +25,7 @@ from raftbook.vocabulary.types import (
 )
 from tests.support.fix_text import has, stamp, wire
 from tests.support.fix_venue import Client, Venue
+from tests.support.large_reads import read_by_children
 from tests.support.memory_node import MemoryNode, make_config
 
 BUY = "35=D|11={}|55=ACME|54=1|38=5|40=2|44=100|59=1"
@@ -310,6 +313,36 @@ async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
         resent = [request.replace("|", "|97=Y|", 1) for request in (*requests, BUY.format("e"), BUY.format("f"))]
         await check(client, resent, *refusals, "150=8|103=6", "150=0|11=f")
         await check(client, [BUY.format("e"), resent[-2]], "150=0", "150=I")
+
+
+async def test_a_large_mass_status_is_of_one_moment_and_nothing_overtakes_it(monkeypatch):
+    children, read_by_child = read_by_children(monkeypatch), slices.written_by_child
+    async with Venue() as venue:
+
+        async def trade_meanwhile(pieces):
+            found = await read_by_child(pieces)
+            venue.order(Side.SELL, 100, 5)
+            await asyncio.sleep(0.1)
+            return found
+
+        monkeypatch.setattr(slices, "written_by_child", trade_meanwhile)
+        client = await venue.log_on(target="RAFTBOOK")
+        await check(client, [BUY.format("a"), BUY.format("b"), "35=G|11=c|41=b|38=4"], "150=0", "150=0", "150=5")
+        statuses = "128=third|150=I|11=a|39=0|584=m|911=2", "128=third|150=I|11=c|38=4|911=2|912=Y"
+        await check(client, ["35=AF|115=third|584=m|585=7", BUY.format("d")], *statuses, "150=F|11=a", "150=0|11=d")
+        assert len(children) == 1
+
+
+async def test_a_mass_status_that_the_node_cannot_read_ends_the_session(monkeypatch):
+    async def fail(_pieces):
+        raise BusyError("no memory for a child", 1.0)
+
+    read_by_children(monkeypatch)
+    monkeypatch.setattr(slices, "written_by_child", fail)
+    async with Venue() as venue:
+        client = await venue.log_on(target="RAFTBOOK")
+        _, logout = await client.ask(BUY.format("a"), "35=AF|584=m|585=7")
+        assert has(logout, "35=5|58=the node could not read the orders (busy); try again")
 
 
 async def test_a_connection_leaves_no_cycle():

@@ -6,6 +6,7 @@ There is no dictionary: a field is checked when it is read. Text is Latin-1, so 
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable
 from datetime import date, timedelta
 from functools import lru_cache
@@ -490,6 +491,42 @@ class Outgoing(NamedTuple):
 
     kind: str
     body: str
+
+
+@final
+class LongMessage:
+    """A message without header and trailer, whose body stays in pieces. To copy or sum it whole would hold the loop.
+
+    `begin` returns its first bytes, and `next_bytes` the others, until it `is_written`.
+    """
+
+    __slots__ = ("_pieces", "_sum", "has_begun", "kind", "unwritten_bytes")
+
+    def __init__(self, kind: str, pieces: Iterable[bytes]) -> None:
+        self.kind = kind
+        self.has_begun = False
+        self._pieces = deque([piece for piece in pieces if piece])
+        self.unwritten_bytes = sum([len(piece) for piece in self._pieces])
+        """Of its body."""
+        self._sum: int = 0
+        assert self._pieces, "a long message has a body"
+
+    @property
+    def is_written(self) -> bool:
+        return self.unwritten_bytes == 0
+
+    def begin(self, header: bytes) -> bytes:
+        """`header` begins with MsgType."""
+        data = _WRITTEN_HEAD % (len(header) + self.unwritten_bytes) + header
+        self.has_begun, self._sum = True, _checksum(data, 0, len(data))
+        return data
+
+    def next_bytes(self) -> bytes:
+        piece = self._pieces.popleft()
+        self.unwritten_bytes -= len(piece)
+        more: int = _checksum(piece, 0, len(piece))
+        self._sum = (self._sum + more) & 0xFF
+        return piece if self._pieces else piece + _TRAILERS[self._sum]
 
 
 @final

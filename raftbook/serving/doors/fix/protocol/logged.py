@@ -11,6 +11,8 @@ review until it `is_done`.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -34,7 +36,7 @@ from raftbook.serving.doors.fix.protocol.orders import (
 )
 from raftbook.serving.doors.fix.protocol.service import Log, Reject
 from raftbook.serving.doors.fix.protocol.session import Now, Session, too_low
-from raftbook.serving.doors.fix.protocol.status import COMPLETED_TAGS, Completion, mass_status, order_status, with_order
+from raftbook.serving.doors.fix.protocol.status import COMPLETED_TAGS, Completion, MassStatus, order_status, with_order
 from raftbook.serving.doors.fix.protocol.steps import Steps
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import (
@@ -275,7 +277,7 @@ class LoggedSession:
     def may_take(self, message: Message, /) -> bool:
         steps, numbers = self._steps, self._accepted
         is_request = message.kind in _ORDER_KINDS
-        if steps.is_waiting:
+        if steps.is_waiting or numbers.holds_reports:
             return False
         if (is_request or self._has_rejected) and numbers.unsent_count + steps.outstanding >= self._most_unsent:
             return False  # The client must read first.
@@ -332,12 +334,21 @@ class LoggedSession:
         if message.kind == kinds.ORDER_STATUS_REQUEST:
             self._session.send(order_status(message, exchange, kept, self._accepted.reports))
         elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
-            self._session.send(mass_status(message, exchange, kept))
+            self._read_orders(MassStatus(message, self._log, kept, self._session.route))
         elif message.kind == kinds.SECURITY_LIST_REQUEST:
             self._session.send(security_lists(message, exchange.books))
         else:
             return False
         return True
+
+    def _read_orders(self, request: MassStatus) -> None:
+        """Messages and reports wait for the answer. Otherwise an old status could follow a later fill."""
+        self._accepted.holds_reports = True
+        self._log.read(request.size, request.read, partial(self._send_orders, request))
+
+    def _send_orders(self, request: MassStatus, found: Sequence[bytes]) -> None:
+        self._accepted.holds_reports = False
+        self._session.send(request.answers(found))
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
         """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""

@@ -20,9 +20,18 @@ from raftbook.records.feed.channels import OwnFormat
 from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import SOH, Field, Message, Outgoing, encoded, outgoing, written
+from raftbook.serving.doors.fix.protocol.codec import (
+    SOH,
+    Field,
+    LongMessage,
+    Message,
+    Outgoing,
+    encoded,
+    outgoing,
+    written,
+)
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import TradingStatus
+from raftbook.vocabulary.types import Side, TradingStatus
 
 MAX_FULL_REFRESH_DEPTH: Final = 100
 ENTRIES_A_MESSAGE: Final = 1_000
@@ -110,12 +119,12 @@ def _packed(message: Outgoing) -> bytes:
     return f"{message.kind}{message.body}{SOH}".encode("latin-1")
 
 
-def unpacked_long(pieces: Sequence[bytes], route: str = "") -> Outgoing:
+def unpacked_long(pieces: Sequence[bytes], route: str = "") -> LongMessage:
     """The one message that is in these pieces. `route` has fields for its header."""
-    texts = [piece.decode("latin-1") for piece in pieces if piece]
-    kind, texts[0] = texts[0][0], route + texts[0][1:]
-    texts[-1] = texts[-1][:-1]
-    return Outgoing(kind, "".join(texts))
+    first, *others = filter(None, pieces)
+    body = [encoded(route) + first[1:], *others]
+    body[-1] = body[-1][:-1]
+    return LongMessage(chr(first[0]), body)
 
 
 def unpacked(data: bytes) -> list[Outgoing]:
@@ -124,6 +133,27 @@ def unpacked(data: bytes) -> list[Outgoing]:
 
 
 # --- Books and trades ------------------------------------------------------------------------------------------------
+
+
+class ChangedLevels:
+    """The levels that some updates have changed, with their quantities before the first and after the last update.
+
+    `old` and `new` have them by MDEntryType and rank. A rank is a price, which is negative for a bid.
+    """
+
+    def __init__(self) -> None:
+        self.old: dict[str, dict[int, int]] = {_BID: {}, _OFFER: {}}
+        self.new: dict[str, dict[int, int]] = {_BID: {}, _OFFER: {}}
+
+    def add(self, updates: Sequence[FeedUpdate]) -> None:
+        """Adds the next updates. Subscribers share this object, so it may get the same updates again."""
+        records = [held.touched.changes for held in updates]
+        after = quantities_after(records)
+        for key, quantity in quantities_before(records).items():
+            side, price = side_and_price(key)
+            entry_type, rank = (_BID, -price) if side is Side.BUY else (_OFFER, price)
+            self.old[entry_type].setdefault(rank, quantity)
+            self.new[entry_type][rank] = after[key]
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,11 +174,16 @@ class BookChannel(OwnFormat):
     def key(self) -> tuple[str, ...]:
         return (kinds.MARKET_DATA_REQUEST, *map(str, astuple(self)))
 
+    @property
+    def cut(self) -> int:
+        """How many levels of each side the client gets. 0 stands for all."""
+        return self.depth
+
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
     def size(self, feed: Feed) -> int:
-        return sum(min(len(side.levels), self.depth or len(side.levels)) for _, side in self._sides(feed))
+        return sum(min(len(side.levels), self.cut or len(side.levels)) for _, side in self._sides(feed))
 
     def is_too_deep(self, feed: Feed) -> bool:
         """Whether it cannot be subscribed to. See MAX_CUT_DEPTH."""
@@ -157,7 +192,7 @@ class BookChannel(OwnFormat):
     def snapshot(self, feed: Feed) -> Iterator[bytes]:
         """A full refresh, as `_packed` would make it, in pieces."""
         instrument = feed.exchange.instruments[self.symbol]
-        levels = [(kind, *level) for kind, side in self._sides(feed) for level in side.depth(self.depth or None)]
+        levels = [(kind, *level) for kind, side in self._sides(feed) for level in side.depth(self.cut or None)]
         start = (tags.MD_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol), (tags.NO_MD_ENTRIES, len(levels))
         yield encoded(kinds.MARKET_DATA_SNAPSHOT + written(start))
         for first in range(0, len(levels), _ENTRIES_A_PIECE):
@@ -173,20 +208,23 @@ class BookChannel(OwnFormat):
         if updates is None:
             text = f"this node has missed trades of {self.symbol}; log on and subscribe again"
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, text)))] if _TRADE in self.entry_types else None
-        return self._messages(feed, updates, self.depth)
+        return self._messages(feed, updates, ChangedLevels())
 
-    def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], depth: int) -> list[bytes]:
-        """With a `depth`, the updates must reach up to the present."""
+    def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], changed: ChangedLevels) -> list[bytes]:
+        """The trades of the updates, and the levels that they and `changed` have.
+
+        If the channel has a `cut`, the updates must reach up to the present.
+        """
         if self.is_too_deep(feed):
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
         instrument = feed.exchange.instruments[self.symbol]
-        entries = [*self._trades(updates, instrument)] if _TRADE in self.entry_types else []
-        records = [held.touched.changes for held in updates] if self._sides(feed) else []
-        before, after = quantities_before(records), quantities_after(records)
+        entries = [*self._trades(updates, instrument)]
+        if self.entry_types != _TRADE:
+            changed.add(updates)
         changes = [
             (action, entry_type, price, quantity)
             for entry_type, side in self._sides(feed)
-            for action, price, quantity in _changes(side, before, after, depth)
+            for action, price, quantity in _changes(side, changed.old[entry_type], changed.new[entry_type], self.cut)
         ]
         if self.is_full_refresh:
             return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
@@ -200,7 +238,7 @@ class BookChannel(OwnFormat):
         return [side for side in ((_BID, book.bids), (_OFFER, book.asks)) if side[0] in self.entry_types]
 
     def _trades(self, updates: Iterable[FeedUpdate], instrument: Instrument) -> Iterator[str]:
-        for held in updates:
+        for held in updates if _TRADE in self.entry_types else ():
             for trade in held.update.trades if held.touched.trades else ():
                 yield self._entry(_NEW, _TRADE, trade.trade_id, _amounts(trade.price, trade.quantity, instrument))
 
@@ -216,12 +254,34 @@ class BookChannel(OwnFormat):
 
 
 class UncutChannel(BookChannel):
-    """The whole book, or trades alone. It needs no look at the book, so a subscriber can catch up in steps."""
+    """A subscription to the whole book, or to trades alone. It can tell any updates without a look at the book."""
 
     __slots__ = ()
 
+    @property
+    def cut(self) -> int:
+        return 0
+
     def messages_of_updates(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate], /) -> list[bytes]:
-        return self._messages(feed, updates, 0)
+        return self._messages(feed, updates, ChangedLevels())
+
+
+class CutChannel(BookChannel):
+    """A subscription to the best levels. Only the present book says which levels these are.
+
+    So a subscriber that catches up gets the trades of each step, and the changes of all steps with the last one.
+    """
+
+    __slots__ = ()
+
+    def messages_of_step(
+        self, feed: Feed, updates: Sequence[FeedUpdate], untold: ChangedLevels | None, /
+    ) -> tuple[list[bytes], ChangedLevels | None]:
+        changed = untold or ChangedLevels()
+        if updates[-1].touched.last_sequence == self.head(feed):
+            return self._messages(feed, updates, changed), None
+        changed.add(updates)
+        return [*self._incremental([*self._trades(updates, feed.exchange.instruments[self.symbol])])], changed
 
 
 def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, Field]:
@@ -231,19 +291,11 @@ def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, 
     )
 
 
-def _changes(
-    side: BookSide, before: Mapping[int, int], after: Mapping[int, int], depth: int
-) -> Iterator[tuple[str, int, int]]:
+def _changes(side: BookSide, old: dict[int, int], new: dict[int, int], depth: int) -> Iterator[tuple[str, int, int]]:
     """Action, price and quantity of each level that differs within `depth`. O(changed levels + depth).
 
-    `before` and `after` have the quantities of the changed levels of both sides, by key.
+    `old` and `new` are those of ChangedLevels for this side.
     """
-    old: dict[int, int] = {}
-    new: dict[int, int] = {}
-    for key, quantity in before.items():
-        of_side, price = side_and_price(key)
-        if of_side == side.side:
-            old[price * side.sign], new[price * side.sign] = quantity, after[key]
     lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
     if old and 0 < depth < len(side.levels) + max(0, lost):
         # Each new level can have pushed one other level out of the depth.
@@ -276,7 +328,8 @@ def book_channels(message: Message) -> list[BookChannel]:
         raise NotServedError(Obstacle.DEPTH, text)
     if not symbols:
         raise NotServedError(Obstacle.UNKNOWN_SYMBOL, "the request has no Symbol (55)")
-    kind = BookChannel if depth and entry_types != _TRADE else UncutChannel
+    is_cut = 0 < depth <= MAX_CUT_DEPTH and entry_types != _TRADE
+    kind = BookChannel if wish_of(message) is Wish.ONCE else CutChannel if is_cut else UncutChannel
     return [kind(request_id, symbol, entry_types, depth, is_full) for symbol in symbols]
 
 

@@ -31,6 +31,8 @@ class LogNumbers:
         self.kept = kept
         self.next_outgoing = self._marked_from = kept.outbox.mark_number
         self.next_report = kept.outbox.mark_report
+        self.holds_reports = False
+        """While it is set, new reports wait."""
         self._session = session
         self._log = log
         self._instruments = log.exchange.instruments
@@ -68,7 +70,7 @@ class LogNumbers:
 
     def take_report(self) -> Numbered | None:
         outbox = self.kept.outbox
-        if not outbox.first <= self.next_report < outbox.end:
+        if not outbox.first <= self.next_report < outbox.end or self.holds_reports:
             return None
         is_due = self._sends_reports and self.next_outgoing - self._marked_from >= self._reports_a_mark
         if is_due and self._progress_step <= self._steps.executed_count:

@@ -8,7 +8,7 @@ Where a method here makes the session wait, its owner must poll the session agai
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from raftbook.engine.exchange import Exchange
@@ -92,6 +92,9 @@ class Log(Protocol):
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         """Takes some of the first steps, and returns their sequences. It takes none if they must wait."""
+
+    def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
+        """Makes a large read (`values` in slices.py), and calls `then` later. If it fails, it ends the session."""
 
 
 class OwnNumbers:

@@ -30,6 +30,7 @@ from raftbook.serving.doors.fix.protocol.codec import (
     WRONG_VALUE,
     FieldError,
     GarbledError,
+    LongMessage,
     Message,
     Outgoing,
     Reader,
@@ -168,7 +169,7 @@ class Session:
         self._early_bytes = 0
         self._asked_up_to = 0
         # Writing.
-        self._own: deque[Outgoing | Iterator[Outgoing]] = deque()
+        self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
         self._reports_at_s = -inf
         # Silence.
@@ -270,6 +271,12 @@ class Session:
             self._own.append(message)
             self.backlog_bytes += len(message.body) if isinstance(message, Outgoing) else 0
 
+    def send_long(self, message: LongMessage) -> None:
+        """Queues an own message that is written over several polls. It gets no route."""
+        if self._state in (_OPEN, _DECIDING):
+            self._own.append(message)
+            self.backlog_bytes += message.unwritten_bytes
+
     def log_out(self, reason: str) -> None:
         """Writes the own messages that wait, and a Logout. Then the session ends."""
         if self._state == _OPEN:
@@ -310,6 +317,8 @@ class Session:
         if own is None:
             report = self._numbering.take_report() if self._now.monotonic_s >= self._reports_at_s else None
             return b"" if report is None else self._framed(report.number, report.kind, report.body)
+        if isinstance(own, LongMessage):
+            return self._write_piece(own)
         number = self._numbering.take_own()
         if number is None:
             return b""
@@ -320,10 +329,23 @@ class Session:
             self.close("the service sent a Logout")
         return self._framed(number, own.kind, encoded(own.body))
 
-    def _next_own(self) -> Outgoing | None:
+    def _write_piece(self, message: LongMessage) -> bytes:
+        """The message stays first in the queue until it is written, so nothing comes between its pieces."""
+        if not message.has_begun:
+            number = self._numbering.take_own()
+            return b"" if number is None else message.begin(self._with_header(number, message.kind, b""))
+        self.backlog_bytes -= message.unwritten_bytes
+        data = message.next_bytes()
+        self.backlog_bytes += message.unwritten_bytes
+        self._sent_at_s = self._now.monotonic_s
+        if message.is_written:
+            self._own.popleft()
+        return data
+
+    def _next_own(self) -> Outgoing | LongMessage | None:
         while self._own:
             first = self._own[0]
-            if isinstance(first, Outgoing):
+            if isinstance(first, (Outgoing, LongMessage)):
                 return first
             if (made := next(first, None)) is None:
                 self._own.popleft()
@@ -356,9 +378,12 @@ class Session:
         return self._framed(first, kind, encoded(more_header) + body)
 
     def _framed(self, number: int, kind: str, body: bytes) -> bytes:
+        return framed_bytes(self._with_header(number, kind, body))
+
+    def _with_header(self, number: int, kind: str, body: bytes) -> bytes:
         if not self._time_text:
             self._sent_at_s, self._time_text = self._now.monotonic_s, time_text(self._now.wall_ns).encode()
-        return framed_bytes(
+        return (
             b"35=%b\x01%b"  # MsgType
             b"34=%b\x01"  # MsgSeqNum
             b"52=%b\x01%b" % (kind.encode(), self._comp_ids, digits_of(number), self._time_text, body)  # SendingTime

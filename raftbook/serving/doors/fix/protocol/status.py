@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from raftbook.engine.exchange import Exchange
@@ -14,10 +14,12 @@ from raftbook.serving.doors.fix.protocol import orders, tags
 from raftbook.serving.doors.fix.protocol.codec import Field, Message, Outgoing, time_text
 from raftbook.serving.doors.fix.protocol.orders import Named, OrderRequest, Refusal, refusal_of
 from raftbook.serving.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
+from raftbook.serving.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import Number, OrderStatus, OrderType, Reason, TimeInForce
+from raftbook.vocabulary.types import LIVE_STATUSES, Number, OrderStatus, OrderType, Reason, TimeInForce
 
 _NO_SYMBOL: Final = "[N/A]"
 _UNDISCLOSED: Final = "7"
@@ -47,32 +49,50 @@ def order_status(message: Message, exchange: Exchange, kept: KeptSession, report
     return status_report(order, exchange.time, instrument, _name(order, exchange), more, asked)
 
 
-def mass_status(message: Message, exchange: Exchange, kept: KeptSession) -> Iterator[Outgoing]:
-    """The answers to an OrderMassStatusRequest, as the orders are now. Raises FieldError at once."""
-    request = (tags.MASS_STATUS_REQ_ID, message.name(tags.MASS_STATUS_REQ_ID))
-    scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
-    symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
-    reason: str | None = None
-    if _is_for_other(message, kept):
-        reason = orders.FORBIDDEN
-    elif scope not in (orders.ONE_SYMBOL, orders.ALL_ORDERS) or not (side is None or side in orders.SIDES):
-        reason = Reason.INVALID_ORDER
-    elif symbol is not None and symbol not in exchange.instruments:
-        reason = Reason.UNKNOWN_SYMBOL
-    live = [] if reason else exchange.orders(kept.account, symbol, orders.SIDES.get(side or ""))
-    found = [(order, exchange.instruments[order.symbol], _name(order, exchange)) for order in live]
-    time_ns = exchange.time
+class MassStatus:
+    """An OrderMassStatusRequest. Its orders are a large read (server/formats/slices.py) of this `size`."""
 
-    def more(place: int) -> list[Field]:
-        is_last = place == len(found)
-        return [request, (tags.TOT_NUM_REPORTS, len(found)), (tags.LAST_RPT_REQUESTED, "Y" if is_last else None)]
+    def __init__(self, message: Message, log: Log, kept: KeptSession, route: str) -> None:
+        """Raises FieldError."""
+        self._request_id = message.name(tags.MASS_STATUS_REQ_ID)
+        scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
+        self._symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
+        self._side = orders.SIDES.get(side or "")
+        self._log, self._account, self._route = log, kept.account, route
+        self._time_ns = 0
+        self._instruments: dict[str, Instrument] = {}
+        self._reason: str | None = None
+        if _is_for_other(message, kept):
+            self._reason = orders.FORBIDDEN
+        elif scope not in (orders.ONE_SYMBOL, orders.ALL_ORDERS) or not (side is None or side in orders.SIDES):
+            self._reason = Reason.INVALID_ORDER
+        elif self._symbol is not None and self._symbol not in log.exchange.instruments:
+            self._reason = Reason.UNKNOWN_SYMBOL
+        known = log.exchange.registry.accounts.get(kept.account)
+        self.size = 0 if self._reason or known is None else len(known.open_orders)
 
-    if not found:
-        return iter([no_order_report(Named("", _NO_SYMBOL, _UNDISCLOSED), kept.account, time_ns, reason, more(0))])
-    return (
-        status_report(order, time_ns, instrument, name, more(place))
-        for place, (order, instrument, name) in enumerate(found, 1)
-    )
+    def read(self) -> Iterator[bytes]:
+        """The current name and the bytes of each order. The work is left to the iterator."""
+        exchange = self._log.exchange
+        self._time_ns, self._instruments = exchange.time, dict(exchange.instruments)
+        live = () if self._reason else exchange.iterate_orders(self._account, self._symbol, self._side, LIVE_STATUSES)
+        return (b"%b\x01%b" % (_name(order, exchange).encode(), encode_plain(order)) for order in live)
+
+    def answers(self, found: Sequence[bytes]) -> Iterator[Outgoing]:
+        """The reports of what `read` has found. Each is made when it is asked for."""
+        more: list[Field] = [(tags.MASS_STATUS_REQ_ID, self._request_id), (tags.TOT_NUM_REPORTS, len(found))]
+        last = [*more, (tags.LAST_RPT_REQUESTED, "Y")]
+        if not found:
+            nothing = Named("", _NO_SYMBOL, _UNDISCLOSED)
+            yield self._routed(no_order_report(nothing, self._account, self._time_ns, self._reason, last))
+        for place, value in enumerate(found, 1):
+            name, _, raw = value.partition(b"\x01")
+            order, fields = decode_order(raw), last if place == len(found) else more
+            instrument = self._instruments[order.symbol]
+            yield self._routed(status_report(order, self._time_ns, instrument, name.decode(), fields))
+
+    def _routed(self, message: Outgoing) -> Outgoing:
+        return Outgoing(message.kind, self._route + message.body)
 
 
 def with_order(refusal: Refusal, exchange: Exchange, session_id: int, reports: Reports) -> Refusal:
