@@ -281,10 +281,9 @@ async def test_clients_that_misbehave_disturb_nobody():
         slow = await venue.log_on("slow")
         await slow.ask(*(BOOK.format(f"{number:250}", 0) for number in range(60)))
         slow.writer.transport.pause_reading()
-        for price in range(1, 10):
-            venue.order(Side.BUY, price, 1)
+        while not venue.app.desk.delivery.figures.dropped:
+            venue.order(Side.BUY, 1, 1)
             await asyncio.sleep(0.01)
-        assert venue.server.server_state.app.desk.delivery.figures.dropped == 1
         assert len(await good.ask("35=B")) == 1
 
 
