@@ -66,6 +66,8 @@ COMPILED: Final = (
     "raftbook/serving/server/formats/headers.py",
     "raftbook/serving/server/formats/media_types.py",
     "raftbook/serving/server/request_head.py",
+    "raftbook/queries/orders.py",
+    "raftbook/queries/venue.py",
     "raftbook/serving/doors/callers.py",
     "raftbook/serving/doors/binance/common/backend.py",
     "raftbook/serving/doors/binance/common/calls.py",

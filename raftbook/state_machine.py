@@ -25,8 +25,7 @@ from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.errors import SnapshotError
 from raftbook.tape.blocks import Blocks
 from raftbook.vocabulary import decode_snapshot, encode_snapshot
-from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, decode_trade, encode_event, write_array_head
-from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, encode_event, write_array_head
 from raftbook.vocabulary.snapshot_rows import TradesRow, read_row
 from raftbook.vocabulary.types import MAX_INTEGER, EventKind
 
@@ -146,20 +145,6 @@ class StateMachine:
     def state_digest(self) -> str:
         """BLAKE2b-256 (hex) of the exchange's whole state. O(size of the state), so not for every entry."""
         return blake2b(encode_snapshot(self.exchange.to_snapshot()), digest_size=_DIGEST_BYTES).hexdigest()
-
-    def recent_trades(self, symbol: str, from_trade_id: int | None = None, limit: int | None = None) -> list[Trade]:
-        """The latest `limit` trades of a symbol, or the first `limit` from `from_trade_id` on, oldest first.
-
-        The last 1,000 trades of each symbol are kept. O(trades kept).
-        """
-        book = self.exchange.books.get(symbol)
-        kept = [] if book is None else book.trades[-TRADES_KEPT:]
-        if from_trade_id is None and limit is not None:
-            kept = kept[max(0, len(kept) - limit) :]
-        trades = [decode_trade(trade) for trade in kept]
-        if from_trade_id is not None:
-            return [trade for trade in trades if trade.trade_id >= from_trade_id][:limit]
-        return trades
 
     def to_snapshot(self) -> bytes:
         """Everything that another node needs to continue from `index` as if it had applied every entry. O(size).

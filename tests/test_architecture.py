@@ -250,6 +250,67 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
     assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.signed.notes"}
 
 
+def looks_at_the_engine(tree: ast.Module) -> list[str]:
+    """The imports from the engine, and the attributes that lead to the exchange or its books."""
+    attributes = [node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)]
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(("getattr", "attrgetter")):
+            paths = [str(argument.value) for argument in node.args if isinstance(argument, ast.Constant)]
+            attributes += [name for path in paths for name in path.split(".")]
+    imported = [name for name in imports_of(tree) if within(name, [ENGINE])]
+    # `from raftbook.queries.markets import BookSide` would be a way round.
+    imported += [
+        alias.name
+        for node in ast.walk(tree)
+        if isinstance(node, ast.ImportFrom)
+        for alias in node.names
+        if alias.name in ("Exchange", "OrderBook", "BookSide") and not within(node.module or "", [ENGINE])
+    ]
+    return imported + [f".{name}" for name in attributes if name.lstrip("_") in ("exchange", "books")]
+
+
+DOORS = "raftbook.serving.doors"
+DOOR_FILES_THAT_READ_THE_ENGINE = {
+    "fix.market_data",
+    "fix.metrics",
+    "fix.protocol.logged",
+    "fix.protocol.market",
+    "fix.protocol.numbers",
+    "fix.protocol.reports",
+    "fix.protocol.service",
+    "fix.protocol.status",
+    "fix.protocol.steps",
+    "fix.trading",
+}
+"""They do not ask raftbook.queries yet."""
+
+
+def test_a_door_asks_queries_and_never_looks_at_the_engine():
+    found = {
+        module.name.removeprefix(f"{DOORS}."): looks
+        for module in MODULES
+        if within(module.name, [DOORS]) and (looks := looks_at_the_engine(module.tree))
+    }
+    assert {name: looks for name, looks in found.items() if name not in DOOR_FILES_THAT_READ_THE_ENGINE} == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "looks"),
+    [
+        ("call.reads.state.exchange.books[symbol].last_price", [".books", ".exchange"]),
+        ("depth_of(self._exchange, symbol)", ["._exchange"]),
+        ("getattr(feed, 'exchange')", [".exchange"]),
+        ("attrgetter('state.exchange.time')", [".exchange"]),
+        ("from raftbook.engine.state.order_book import BookSide", ["raftbook.engine.state.order_book"]),
+        ("if TYPE_CHECKING:\n    from raftbook import engine", [ENGINE]),
+        ("from raftbook.queries import Exchange", ["Exchange"]),
+        ("last_price_of(call.reads.state, query['books'])", []),
+    ],
+)
+def test_the_check_finds_a_look_at_the_engine(source, looks):
+    assert looks_at_the_engine(ast.parse(source)) == looks
+
+
 def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
     trees = {module.name: module.tree for module in MODULES if within(module.name, [ENGINE])}
     listed = re.findall(r"^    ([\w/]+)\.py ", ast.get_docstring(trees[ENGINE]), re.MULTILINE)

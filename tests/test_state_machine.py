@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from raftbook import state_machine as module
 from raftbook.errors import LevelUnknownError, SnapshotError
+from raftbook.queries.markets import recent_trades
 from raftbook.state_machine import TRADES_KEPT, StateMachine
 from raftbook.vocabulary import (
     RawRun,
@@ -96,7 +97,7 @@ def test_a_trade_from_raw_entries():
     assert (trade.price, trade.quantity, trade.maker_account, trade.taker_account) == (10025, 3, "alice", "bob")
     assert machine.exchange.depth("ACME") == ([], [(10025, 2)])
     assert machine.index == machine.exchange.log_index == 2
-    assert machine.recent_trades("ACME") == [trade]
+    assert recent_trades(machine, "ACME") == [trade]
     machine.exchange.check()
 
 
@@ -118,7 +119,7 @@ def test_a_replay_gives_the_same_digests_and_the_same_snapshot():
     assert first.chain_digest == second.chain_digest
     assert first.state_digest() == second.state_digest()
     assert first.to_snapshot() == second.to_snapshot()
-    assert first.recent_trades("ACME"), "a log without trades would prove little"
+    assert recent_trades(first, "ACME"), "a log without trades would prove little"
 
 
 def test_one_other_quantity_changes_both_digests():
@@ -147,7 +148,7 @@ def test_a_restored_snapshot_goes_on_as_if_it_had_never_stopped(restart_after):
         assert restored.apply(index, raw) == stopped.apply(index, raw)
         assert restored.chain_digest == stopped.chain_digest
     assert restored.to_snapshot() == straight.to_snapshot()
-    assert restored.recent_trades("ACME") == straight.recent_trades("ACME")
+    assert recent_trades(restored, "ACME") == recent_trades(straight, "ACME")
     restored.exchange.check()
 
 
@@ -291,7 +292,7 @@ def test_recent_trades_by_number_and_by_count():
     machine = trading_machine(10)
 
     def ids(*arguments):
-        return [trade.trade_id for trade in machine.recent_trades("ACME", *arguments)]
+        return [trade.trade_id for trade in recent_trades(machine, "ACME", *arguments)]
 
     assert ids() == list(range(1, 11))
     assert ids(None, 3) == [8, 9, 10]
@@ -300,16 +301,16 @@ def test_recent_trades_by_number_and_by_count():
     assert ids(11) == []
     assert ids(None, 0) == []
     assert ids(None, 50) == list(range(1, 11))
-    assert machine.recent_trades("NONE", None, 5) == []
+    assert recent_trades(machine, "NONE", None, 5) == []
 
 
 def test_only_the_last_trades_are_kept_and_a_snapshot_holds_them():
     machine = trading_machine(TRADES_KEPT + 5)
-    trades = machine.recent_trades("ACME")
+    trades = recent_trades(machine, "ACME")
     assert [trade.trade_id for trade in trades] == list(range(6, TRADES_KEPT + 6))
     restored = StateMachine.from_snapshot(machine.to_snapshot())
-    assert restored.recent_trades("ACME") == trades
-    assert all(type(trade) is Trade and type(trade.taker_side) is Side for trade in restored.recent_trades("ACME"))
+    assert recent_trades(restored, "ACME") == trades
+    assert all(type(trade) is Trade and type(trade.taker_side) is Side for trade in recent_trades(restored, "ACME"))
 
 
 # --- Snapshots that are none -----------------------------------------------------------------------------------------

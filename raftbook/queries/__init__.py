@@ -1,4 +1,29 @@
 """Answers questions about the state of the exchange, with one file for each subject. Pure.
 
-Doors call these functions and format the result. The pages ask a door, and keep no rules of their own.
+A question is a function. It takes a State, such as `reads.state` or a feed, and returns plain values in the engine's
+units. A door only formats them: it never holds the exchange or a book. A function that takes a symbol raises KeyError
+for an unknown one, unless it says otherwise. The pages ask a door, and keep no rules of their own.
+
+venue            instruments, assets, feature level, totals, keys and voters
+markets          status, ticker, depth, trades and schedule of an instrument
+orders           single orders and lists; order_search finds orders among very many
+accounts         balances, fees, and the totals of money
+contracts        positions and payouts
+sessions         FIX sessions, as an operator sees them
+worth            what an account is worth in one asset
+attention        what waits for an operator
 """
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from raftbook.engine.exchange import Exchange
+
+
+class State(Protocol):
+    """Whatever holds an exchange: the state machine of a node, or a feed."""
+
+    @property
+    def exchange(self) -> Exchange: ...

@@ -13,9 +13,8 @@ from math import lcm
 from typing import Final, NamedTuple
 
 from raftbook.engine.contracts import position_record
-from raftbook.engine.exchange import Exchange
-from raftbook.engine.state.event_writer import TRADES_KEPT
-from raftbook.engine.state.order_book import OrderBook
+from raftbook.queries import State
+from raftbook.queries.markets import kept_trades
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import POWERS_OF_TEN, fine_units
@@ -37,24 +36,24 @@ class Held(NamedTuple):
     positions: dict[str, int]
 
 
-def held_by(exchange: Exchange, account: str, contracts: Iterable[str]) -> Held:
+def held_by(state: State, account: str, contracts: Iterable[str]) -> Held:
     """Returns the balances of an account, and its open positions in these contracts."""
     positions = {}
     for symbol in contracts:
-        contract = exchange.books[symbol].listing.contract
+        contract = state.exchange.books[symbol].listing.contract
         if contract is not None and (position := contract.positions.get(account)) and position.quantity:
             positions[symbol] = position.quantity
-    return Held({one.asset: fine_units(*one.balance) for one in exchange.balances(account)}, positions)
+    return Held({one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}, positions)
 
 
-def median_price(book: OrderBook) -> int | None:
+def median_price(state: State, symbol: str) -> int | None:
     """The median price of the latest trades, weighted by their quantities. None if there is no trade.
 
     Trades of an account with itself do not count. If half of the quantity is on either side, the earlier price counts.
     So a trade sets a price outside those of the others only if it is larger than all of them together.
     """
     quantities: Counter[int] = Counter()
-    newest_first = map(decode_trade, reversed(book.trades[-TRADES_KEPT:]))
+    newest_first = map(decode_trade, reversed(kept_trades(state, symbol)[0]))
     counted = islice((one for one in newest_first if one.maker_account != one.taker_account), TRADES_OF_A_PRICE)
     for trade in reversed(list(counted)):
         quantities[trade.price] += trade.quantity
@@ -72,13 +71,13 @@ class Medians:
     def __init__(self) -> None:
         self._known: dict[str, tuple[list[bytes], int | None]] = {}
 
-    def is_known(self, book: OrderBook) -> bool:
-        return book.symbol in self._known and self._known[book.symbol][0] == book.trades[-1:]
+    def is_known(self, state: State, symbol: str) -> bool:
+        return symbol in self._known and self._known[symbol][0] == state.exchange.books[symbol].trades[-1:]
 
-    def of(self, book: OrderBook) -> int | None:
-        if not self.is_known(book):
-            self._known[book.symbol] = book.trades[-1:], median_price(book)
-        return self._known[book.symbol][1]
+    def of(self, state: State, symbol: str) -> int | None:
+        if not self.is_known(state, symbol):
+            self._known[symbol] = state.exchange.books[symbol].trades[-1:], median_price(state, symbol)
+        return self._known[symbol][1]
 
 
 class Prices:
@@ -88,18 +87,19 @@ class Prices:
     counts. `markets` has that market for each asset.
     """
 
-    def __init__(self, exchange: Exchange, asset: str, median_of: Callable[[OrderBook], int | None]) -> None:
+    def __init__(self, state: State, asset: str, median_of: Callable[[State, str], int | None]) -> None:
+        exchange = state.exchange
         self.asset, self.decimals = asset, exchange.assets[asset].decimals
         self.markets: dict[str, str] = {}
         self._contracts = {
-            symbol: (book, median_of(book) if book.settlement_price is None else book.settlement_price)
+            symbol: (book, median_of(state, symbol) if book.settlement_price is None else book.settlement_price)
             for symbol, book in exchange.books.items()
             if book.instrument.is_contract
         }
         rates: dict[str, list[tuple[str, Fraction, str]]] = defaultdict(list)
         for book in sorted(exchange.books.values(), key=lambda book: book.phase == ENDED):
             base, quote = book.instrument.base_asset, book.instrument.quote_asset
-            if base is not None and quote is not None and (median := median_of(book)) is not None:
+            if base is not None and quote is not None and (median := median_of(state, book.symbol)) is not None:
                 rate = Fraction(median, POWERS_OF_TEN[book.instrument.price_decimals])
                 rates[quote].append((base, rate, book.symbol))
                 rates[base].append((quote, 1 / rate, book.symbol))
@@ -142,8 +142,8 @@ class AccountWorth(NamedTuple):
     positions: dict[str, Worth]
 
 
-def account_worth(exchange: Exchange, account: str, prices: Prices) -> AccountWorth:
-    held = held_by(exchange, account, exchange.books)
+def account_worth(state: State, account: str, prices: Prices) -> AccountWorth:
+    held = held_by(state, account, state.exchange.books)
     return AccountWorth(
         prices.worth(prices.amounts(held)),
         {asset: prices.worth({asset: amount}) for asset, amount in held.balances.items()},

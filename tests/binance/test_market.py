@@ -223,8 +223,7 @@ async def sweep(client, number=0):
 
 
 async def test_aggregates_and_tickers_are_whole_beyond_the_trades_that_a_book_keeps(node, monkeypatch):
-    for module in ("state_machine", "serving.doors.binance.handlers.market"):
-        monkeypatch.setattr(f"raftbook.{module}.TRADES_KEPT", 5)
+    monkeypatch.setattr("raftbook.queries.markets.TRADES_KEPT", 5)
     for number in range(3):
         await sweep(node, number)
 

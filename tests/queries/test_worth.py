@@ -28,7 +28,7 @@ def test_the_price_of_holdings_when_ann_buys(trades, price):
     for count, (seller, quantity, at) in enumerate(trades):
         lines += [f"{seller} sell {quantity} ACME @ {at} id=s{count}", f"ann buy {quantity} ACME @ {at} id=b{count}"]
     session.run(lines)
-    assert median_price(session.exchange.books["ACME"]) == price
+    assert median_price(session, "ACME") == price
 
 
 def test_an_asset_gets_its_price_through_the_fewest_markets():
@@ -49,7 +49,7 @@ def test_an_asset_gets_its_price_through_the_fewest_markets():
         trade(base + quote, 1, price)
 
     def worth(asset, amount):
-        return Prices(session.exchange, "USD", medians.of).worth({asset: fine_units(amount, 0)})
+        return Prices(session, "USD", medians.of).worth({asset: fine_units(amount, 0)})
 
     assert [worth(asset, 1).value for asset in ("ETH", "SOL", "JPY")] == [2_999_000, 120_000, 7]
     assert (worth("GOLD", 1), worth("CHF", 0), worth("USD", -10)) == ((0, ["GOLD"]), (0, []), (-10_000, []))

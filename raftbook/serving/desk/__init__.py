@@ -6,7 +6,7 @@ caller           who is calling: its key, role, accounts and rate; keys checks i
 request          a command and its answer
 entry            how commands enter the node: joining, draining, deadlines; mass_cancels splits large cancels
 disclosure       what a caller may see of a report; report_warnings and order_warnings add what was perhaps not meant
-reads            what a door may read
-order_search     which orders an account has; order_pasts: what happened to them
+reads            what a door may read; it asks raftbook.queries about the state
+order_pasts      what happened to orders, from the history; list_pasts: the same for lists
 feeds/           sends the feeds to connections
 """

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftbook.engine.exchange import Exchange
+from raftbook.queries.orders import ids_of_list, remembered_list
 from raftbook.records.history.items import ended_order_of, place_of
 from raftbook.records.history.questions import Find, FindEnds, Page
 from raftbook.records.history.selection import order_id_in
@@ -40,11 +40,12 @@ async def known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> li
 
     An id is left out if it is not that of a list of the account, or if this node no longer knows all its orders.
     """
-    ranges = [_ids_from(reads.state.exchange, list_id) for list_id in list_ids]
+    ranges = [ids_of_list(reads.state, list_id) for list_id in list_ids]
     states = await order_states(reads, account, (order_id for order_ids in ranges for order_id in order_ids))
     lists = []
     for order_ids in ranges:
-        orders = _of_list(map(states.get, order_ids), account, order_ids.start)
+        found = filter(None, map(states.get, order_ids))
+        orders = [one for one in found if (one.account, one.list_id) == (account, order_ids.start)]
         if orders and len(orders) == (MOST_LIST_ORDERS if orders[0].list_type is ListType.OTOCO else 2):
             lists.append(orders)
     known = {one.order.order_id: one for one in await known_orders(reads, [one for orders in lists for one in orders])}
@@ -56,22 +57,9 @@ async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) 
     wanted = [*list_ids]
     whole = await if_answered(reads, lambda: known_lists(reads, account, wanted)) or ()
     found = {orders[0].order.order_id: orders for orders in whole}
-    exchange = reads.state.exchange
-    lists = {one: found.get(one) or [*map(KnownOrder, remembered_orders(exchange, account, one))] for one in wanted}
+    state = reads.state
+    lists = {one: found.get(one) or [*map(KnownOrder, remembered_list(state, one, account))] for one in wanted}
     return {list_id: orders for list_id, orders in lists.items() if orders}
-
-
-def remembered_orders(exchange: Exchange, account: str, list_id: int) -> list[OrderState]:
-    """The orders of a list of the account that the exchange has not forgotten."""
-    return _of_list(map(exchange.order, _ids_from(exchange, list_id)), account, list_id)
-
-
-def _ids_from(exchange: Exchange, list_id: int) -> range:
-    return range(list_id, min(list_id + MOST_LIST_ORDERS, exchange.registry.last_order_id + 1))
-
-
-def _of_list(orders: Iterable[OrderState | None], account: str, list_id: int) -> list[OrderState]:
-    return [one for one in orders if one is not None and (one.account, one.list_id) == (account, list_id)]
 
 
 async def lists_ended(

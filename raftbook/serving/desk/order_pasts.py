@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
-from raftbook.engine.exchange import Exchange
-from raftbook.engine.state.order import Order, Terms
 from raftbook.errors import NotReadyError
+from raftbook.queries import State
+from raftbook.queries.orders import entered_terms, is_forgotten
 from raftbook.records.history.items import (
     PREVENTED,
     PreventedMatch,
@@ -82,12 +82,6 @@ class KnownOrder(NamedTuple):
 
 def is_exit(order: OrderState) -> bool:
     return order.list_id is not None and order.list_id != order.order_id and order.list_type is not ListType.OCO
-
-
-def entered_terms(exchange: Exchange, order_id: int) -> Terms | None:
-    """The first terms of an order. None if they have never changed, or if the exchange has forgotten the order."""
-    order = exchange.registry.orders.get(order_id)
-    return order.entered if isinstance(order, Order) else exchange.registry.closed.entered_terms.get(order_id)
 
 
 async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s: float = PATIENCE_S) -> _T | None:
@@ -175,8 +169,8 @@ def _ended(answer: Answer) -> KnownOrder:
 
 async def _with_changes(reads: Reads, orders: Sequence[KnownOrder], index: int) -> list[KnownOrder]:
     """`index` is the log index at which the orders had these states."""
-    exchange = reads.state.exchange
-    changes = await changes_of(reads, [one.order.order_id for one in orders if _may_have_changed(exchange, one)])
+    state = reads.state
+    changes = await changes_of(reads, [one.order.order_id for one in orders if _may_have_changed(state, one)])
     found = []
     for one in orders:
         known = one
@@ -187,12 +181,12 @@ async def _with_changes(reads: Reads, orders: Sequence[KnownOrder], index: int) 
     return found
 
 
-def _may_have_changed(exchange: Exchange, known: KnownOrder) -> bool:
+def _may_have_changed(state: State, known: KnownOrder) -> bool:
     order = known.order
     return (
         known.reason == Reason.SELF_TRADE
         or (row_of(order.order_type).is_stop and order.status is not OrderStatus.UNTRIGGERED)
         or (is_exit(order) and order.status is not OrderStatus.INACTIVE)
-        or order.order_id not in exchange.registry.orders
-        or entered_terms(exchange, order.order_id) is not None
+        or is_forgotten(state, order.order_id)
+        or entered_terms(state, order.order_id) is not None
     )

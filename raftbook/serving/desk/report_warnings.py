@@ -14,9 +14,9 @@ from string import ascii_letters, digits
 from typing import Final
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
-from raftbook.engine.exchange import Exchange
 from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
+from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.order_warnings import warning_of_orders
 from raftbook.serving.desk.reads import Reads
@@ -36,7 +36,7 @@ from raftbook.vocabulary.commands import (
     Transfer,
 )
 from raftbook.vocabulary.events import Rejection
-from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
 
 MOST_SUGGESTIONS: Final = 3
@@ -51,11 +51,18 @@ REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMP
 """A refusal for another reason never has a warning. They are bytes, so that a door need not decode the refusal."""
 
 
+def warning_of_list(reads: Reads, execution: Execution | None) -> str | None:
+    """The warning for a report that is read later, when its command is no longer at hand. Only a list has one."""
+    if execution is None or not execution.is_about_list:
+        return None
+    return warning_of_orders(reads.state.exchange, execution)
+
+
 class KnownAccounts:
     """The accounts of which the state has an order, money, an accepted transfer or a key. Use it without awaiting."""
 
-    def __init__(self, exchange: Exchange, caller: Caller) -> None:
-        self._exchange = exchange
+    def __init__(self, state: State, caller: Caller) -> None:
+        self._exchange = state.exchange
         self._caller = caller
         self._suggestions_left = MOST_SUGGESTIONS
 
@@ -137,14 +144,14 @@ class ReportWarnings:
 
     def look_at_receivers(self) -> None:
         """Call this before the commands are entered. Afterwards, an account that got money is known."""
-        accounts = KnownAccounts(self._reads.state.exchange, self._caller)
+        accounts = KnownAccounts(self._reads.state, self._caller)
         receivers = dict.fromkeys(_receiver(command) for command in self._commands if isinstance(command, _FUNDING))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
         """The warnings by the places of their reports. A pending report has none."""
-        exchange = self._reads.state.exchange
-        accounts = KnownAccounts(exchange, self._caller)
+        state = self._reads.state
+        accounts = KnownAccounts(state, self._caller)
         found = {}
         for place, (command, report) in enumerate(zip(self._commands, reports, strict=True)):
             execution, warning = report.execution, None
@@ -157,7 +164,7 @@ class ReportWarnings:
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
                     warning = accounts.warning(name)
             if (execution.is_about_list or not execution.accepted) and not _is_cancel(command):
-                warning = warning or warning_of_orders(exchange, execution)
+                warning = warning or warning_of_orders(state.exchange, execution)
             if warning is not None:
                 found[place] = warning
         return found

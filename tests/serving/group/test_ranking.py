@@ -76,7 +76,7 @@ def test_a_position_without_a_price_makes_the_profit_unknown():
     session = Session()
     listing = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
     session.run(["level 5", "asset USD decimals=0", listing])
-    valuation = Valuation(Prices(session.exchange, "USD", median_price), ())
+    valuation = Valuation(Prices(session, "USD", median_price), ())
     valuation.add("ann", Held({}, {"RAIN": 3}), {})
     (ann,) = valuation.ranking().accounts
     assert (ann.profit, ann.unpriced) == (None, ["contract RAIN"])

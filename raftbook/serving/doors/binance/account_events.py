@@ -15,6 +15,9 @@ import msgspec
 
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
+from raftbook.queries.accounts import balances_of
+from raftbook.queries.order_search import Conditions, found_orders
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed import Feed, Message
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.history.items import PreventedMatch, prevented_matches
@@ -83,7 +86,7 @@ class AccountEvents:
         def open_orders() -> Iterator[bytes]:
             nonlocal index
             index = reads.feed.index
-            return map(encode_plain, reads.feed.exchange.iterate_orders(self.account, None, None, LIVE_STATUSES))
+            return map(encode_plain, found_orders(reads.feed, Conditions([self.account])))
 
         found = await slices.values(client, reads.feed.open_order_count(self.account), open_orders)
         async for part in best_known_parts(reads, slices.parts(found), index):
@@ -140,7 +143,7 @@ class AccountEvents:
         return [self.message(event) for entry in entries for event in self._events_of(entry, feed)]
 
     def _events_of(self, entry: FeedEntry, feed: Feed) -> Iterator[Json]:
-        instruments = feed.exchange.instruments
+        instruments = instruments_of(feed)
         assets: dict[str, None] = {}
         time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
         foresight = _foresight(own)
@@ -182,8 +185,8 @@ class AccountEvents:
 
     def _balance(self, asset: str, feed: Feed) -> Json:
         """As it is now, which may be after later entries."""
-        zero = Number(0, feed.exchange.assets[asset].decimals)
-        (balance,) = feed.exchange.balances(self.account, asset) or (None,)
+        zero = Number(0, assets_of(feed)[asset].decimals)
+        (balance,) = balances_of(feed, self.account, asset) or (None,)
         free, held = (zero, zero) if balance is None else (balance.free, balance.held)
         return {"a": asset, "f": number_text(free), "l": number_text(held)}
 

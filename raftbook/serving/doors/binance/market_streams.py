@@ -13,6 +13,8 @@ from typing import Final
 from raftbook.formats.json import Json
 from raftbook.formats.json.views import levels_to_json
 from raftbook.market_data.aggregates import aggregates_of
+from raftbook.queries.markets import depth_of
+from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
 from raftbook.records.feed.channels import Snapshot
 from raftbook.records.feed.symbol_feed import FeedUpdate
@@ -96,7 +98,7 @@ class Trades(Changes):
     def _events_in(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
         """Trades that the feed has forgotten are missing."""
         trades = [trade for held in updates for trade in held.update.trades]
-        return self._events_of(trades, feed.exchange.instruments[self.symbol])
+        return self._events_of(trades, instruments_of(feed)[self.symbol])
 
     def _events_of(self, trades: list[Trade], instrument: Instrument) -> list[Json]:
         shown = (trade_to_json(trade, instrument) for trade in trades)
@@ -134,9 +136,9 @@ class BookUpdates(Changes):
     def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
         last = min(self._head, updates[-1].touched.last_sequence) if updates else self._head
         if not updates:
-            # The feed has forgotten some. An event behind a gap tells clients to load the book again.
+            # The feed has forgotten some. An event after a gap tells clients to load the book again.
             position = last - 1
-        instrument = feed.exchange.instruments[self.symbol]
+        instrument = instruments_of(feed)[self.symbol]
         quantities = {(side, price): quantity for held in updates for side, price, quantity, _ in held.update.levels}
         event = {**self._event("depthUpdate"), "U": position + 1, "u": last}
         for name, side in (("b", Side.BUY), ("a", Side.SELL)):
@@ -160,14 +162,14 @@ class PartialBook(Stream):
     def head(self, feed: Feed) -> int:
         sequence = feed.sequence(self.symbol)
         if sequence != self._seen:
-            depth = feed.exchange.depth(self.symbol, self._levels)
+            depth = depth_of(feed, self.symbol, self._levels)
             if depth != self._depth or not self._seen:
                 self._depth, self._head = depth, sequence
             self._seen = sequence
         return self._head
 
     def _events_after(self, feed: Feed, _: int) -> Sequence[object]:
-        return [self._state(*self._depth, feed.exchange.instruments[self.symbol])]
+        return [self._state(*self._depth, instruments_of(feed)[self.symbol])]
 
     def _state(self, bids: list[tuple[int, int]], asks: list[tuple[int, int]], instrument: Instrument) -> Json:
         return {

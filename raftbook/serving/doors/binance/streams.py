@@ -16,6 +16,7 @@ from starlette.types import Scope
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import Json
 from raftbook.market_data.candles import ALL_INTERVALS
+from raftbook.queries.venue import instruments_of
 from raftbook.serving.desk.desk import SubscriptionOptions
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common.backend import Backend
@@ -94,7 +95,7 @@ def stream_of(reads: Reads, name: str) -> Stream | None:
         return AllSummaries(SUMMARIES[tickers[1]], reads, name)
     small_symbol, _, kind = name.partition("@")
     symbol = small_symbol.upper()
-    instrument = reads.state.exchange.instruments.get(symbol)
+    instrument = instruments_of(reads.state).get(symbol)
     if instrument is None or not is_listed(instrument) or small_symbol != symbol.lower():
         return None
     if kind in _KINDS:

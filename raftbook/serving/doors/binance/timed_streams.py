@@ -7,10 +7,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.formats.json import Json
 from raftbook.market_data.candles import Candle, joined
 from raftbook.market_data.minutes import candle_of
+from raftbook.queries.markets import kept_trades, trades_known_until
+from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
 from raftbook.serving.desk.node_desk import NodeDesk
@@ -156,7 +157,7 @@ class AllSummaries(Summaries):
 
 async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDesk) -> None:
     """These streams have this source. It is asked once for all."""
-    known, now = desk.reads.state.exchange.instruments, desk.reads.log_time_now
+    known, now = instruments_of(desk.reads.state), desk.reads.log_time_now
     symbols = {stream.symbol for stream in streams}
     wanted = [one for one in known.values() if ("" in symbols or one.symbol in symbols) and is_listed(one)]
     write = await source(desk.reads, wanted, now)
@@ -194,11 +195,9 @@ class Klines(Timed):
         """Of the last trade in them. 0 if the history must be asked."""
 
     async def refresh(self) -> None:
-        exchange, now = self._reads.state.exchange, self._reads.log_time_now
-        trades = exchange.books[self.symbol].trades[-TRADES_KEPT:] if self.symbol in exchange.books else []
-        settled = max(exchange.time, now - self.SETTLED_NS)
-        if (step := exchange.timetable.steps.get(self.symbol)) is not None:
-            settled = min(settled, step.time)  # Its trades get its time, however late their entry comes.
+        state, now = self._reads.state, self._reads.log_time_now
+        trades, _ = kept_trades(state, self.symbol)
+        settled = trades_known_until(state, self.symbol, now - self.SETTLED_NS)
         place = bisect_right(trades, self._last_id, key=trade_id_of)
         if place == len(trades) and (not trades or self._interval.end_of(self._start) > settled):
             return
@@ -229,7 +228,7 @@ class Klines(Timed):
             self._candles.append(candle)
 
     def _candle_to_json(self, candle: Candle, *, is_closed: bool) -> Json:
-        instrument = self._reads.state.exchange.instruments[self.symbol]
+        instrument = instruments_of(self._reads.state)[self.symbol]
         fields: Json = dict(zip("tohlcvTqnVQB", kline_of(candle, self._interval, instrument), strict=True))
         fields |= {"f": candle.first_trade_id or -1, "L": candle.last_trade_id or -1}
         fields |= {"s": self.symbol, "i": self._chart.name, "x": is_closed}

@@ -15,9 +15,9 @@ from typing import Any, Final, final
 import msgspec
 from msgspec import Raw
 
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError
 from raftbook.formats.json import Json, dumps
+from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.entry import wake
 from raftbook.serving.desk.feeds.outlet import Outlet
@@ -80,7 +80,7 @@ class OpenRequests:
         """The key with which the client has logged on."""
         self._orders: list[Request] = []
         """Those that were read, and have yet to go to the desk."""
-        self._exchange: Exchange | None = None
+        self._state: State | None = None
         self._now = 0
         """The state and the log time, which are looked up once for these orders."""
         self._order_count = 0
@@ -112,14 +112,14 @@ class OpenRequests:
             return False
         shows_limits: bool | None = None
         try:
-            exchange = self._exchange
-            if exchange is None:
-                exchange = self._exchange = self._backend.reads.state.exchange
+            state = self._state
+            if state is None:
+                state = self._state = self._backend.reads.state
                 self._now = self._backend.reads.log_time_now
             caller = self._backend.desk.admit(self._address)
             shows_limits = shows_limits_in(given)
             call = self._backend.call(known, given, caller, self.signer(caller, given, known.role, self._now))
-            submission: Submission = read_order(call, exchange) if known is _PLACE else read_cancel(call, exchange)
+            submission: Submission = read_order(call, state) if known is _PLACE else read_cancel(call, state)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
@@ -132,7 +132,7 @@ class OpenRequests:
     def take_orders(self) -> list[Request]:
         """Those that were read since the last call. Their answers go to `answer_orders`."""
         orders, self._orders = self._orders, []
-        self._exchange = None
+        self._state = None
         return orders
 
     def begin_later(self, work: Coroutine[None, None, None]) -> None:

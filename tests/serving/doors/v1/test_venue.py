@@ -5,8 +5,9 @@ from __future__ import annotations
 from decimal import Decimal
 
 from raftbook.formats.json import command_from_fields
+from raftbook.queries.contracts import Positions
 from raftbook.serving.desk.mass_cancels import AT_ONCE
-from raftbook.serving.doors.v1.venue import holdings, pages
+from raftbook.serving.doors.v1.venue import pages
 from raftbook.vocabulary.types import DAY_NS
 from tests.serving.doors.v1.conftest import open_market
 from tests.support.contracts import CONTRACTS, XETRA, trade
@@ -149,12 +150,13 @@ async def test_pages_have_each_position_and_account_once(http, service, monkeypa
     assert (accounts["mallory"]["status"], accounts["a"]["balances"][0]["credit_limit"]) == ("blocked", "900.00")
     assert [one["quantity"] for one in accounts["bob"]["positions"]] == ["-5", "-5"]
 
-    async def turn():
-        for number, fields in enumerate(trade("RAIN", "0.5", "1")):
-            service.execute(command_from_fields("new", {**fields, "client_order_id": f"late-{number}"}))
-
-    contracts = holdings._contracts(service.state.exchange, "RAIN")
-    assert await holdings._names_of_positions(contracts, None, "a,RAIN", 2, turn) == ["a,RAIN", "alice,RAIN"]
+    # A page also has the positions that are opened while it waits for its turn.
+    positions = Positions(service.state, "RAIN")
+    earlier = positions.all_names()
+    for number, fields in enumerate(trade("RAIN", "0.5", "1")):
+        service.execute(command_from_fields("new", {**fields, "client_order_id": f"late-{number}"}))
+    assert [*positions.new_names()] == ["alice,RAIN"]
+    assert "alice,RAIN" not in earlier
 
 
 async def test_a_trader_sees_only_its_own_positions(admin, alice):

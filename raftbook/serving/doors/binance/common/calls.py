@@ -12,8 +12,9 @@ from typing import Any, Final, NamedTuple, TypeVar, final
 
 import msgspec
 
-from raftbook.engine.exchange import Exchange
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.queries import State
+from raftbook.queries.venue import instruments_of
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.reads import Reads
@@ -122,11 +123,11 @@ class Call:
         return from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
 
     def instrument(self) -> Instrument:
-        """That of the parameter `symbol`."""
-        return self.instrument_in(self.reads.state.exchange)
+        """The instrument that the parameter `symbol` names."""
+        return self.instrument_in(self.reads.state)
 
-    def instrument_in(self, exchange: Exchange) -> Instrument:
-        instrument = exchange.instruments.get(self.values["symbol"])
+    def instrument_in(self, state: State) -> Instrument:
+        instrument = instruments_of(state).get(self.values["symbol"])
         if instrument is None or not is_listed(instrument):
             raise no_such_symbol(self.reads.stale_since)
         return instrument

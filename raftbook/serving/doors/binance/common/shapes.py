@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from raftbook.engine.instrument.listing import Fees
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
+from raftbook.queries.accounts import FeeRates
 from raftbook.records.history.items import PreventedMatch
 from raftbook.serving.desk.order_pasts import KnownOrder, is_exit
 from raftbook.serving.doors.binance.common.labels import echo_in
@@ -342,11 +342,11 @@ def rate_text(fee: int) -> str:
     return decimal_text(fee, FEE_DECIMALS + 2)
 
 
-def rates_to_json(fees: Fees) -> Json:
-    return {"maker": rate_text(fees.maker), "taker": rate_text(fees.taker), "buyer": _NO_FEE, "seller": _NO_FEE}
+def rates_to_json(fees: FeeRates) -> Json:
+    return {"maker": rate_text(fees[0]), "taker": rate_text(fees[1]), "buyer": _NO_FEE, "seller": _NO_FEE}
 
 
-def commissions_to_json(fees: Fees, suffix: str = "") -> Json:
+def commissions_to_json(fees: FeeRates, suffix: str = "") -> Json:
     """Binance has several commissions and a discount, and raftbook has one. The names may have a suffix."""
     rates = rates_to_json(fees)
     no_rates = dict.fromkeys(rates, _NO_FEE)

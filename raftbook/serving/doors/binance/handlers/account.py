@@ -6,9 +6,10 @@ import sys
 import zlib
 from typing import Final
 
-from raftbook.engine.instrument.listing import Fees
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
+from raftbook.queries.accounts import FeeRates, account_of, balances_of, fees_of
+from raftbook.queries.venue import assets_of, feature_level_of, instruments_of, progress_of
 from raftbook.records.history.questions import TAKER, Find, Page
 from raftbook.serving.desk.list_pasts import order_states
 from raftbook.serving.desk.order_pasts import if_answered, last_change
@@ -39,7 +40,7 @@ async def trades(call: Call) -> Items:
     instrument, name = call.instrument(), call.known_signer.account
     found = await find_trades(call, "fills", accounts=(name,))
     sides = [(decode_trade(answer.item), bool(answer.note & TAKER)) for answer in found]
-    has_lists = call.reads.state.exchange.feature_level >= LEVEL
+    has_lists = feature_level_of(call.reads.state) >= LEVEL
     orders = await order_states(call.reads, name, {_order_id(*side) for side in sides if has_lists})
     return Items(sides, lambda side: _trade(side[0], side[1], orders.get(_order_id(*side)), instrument))
 
@@ -82,19 +83,19 @@ async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[J
 
 
 async def account(call: Call) -> Json:
-    """The commission is the highest that the account pays in any instrument."""
-    exchange, name = call.reads.state.exchange, call.known_signer.account
-    fees = [fees_of(call, instrument) for instrument in named_instruments(call)]
-    highest = Fees(max((one.maker for one in fees), default=0), max((one.taker for one in fees), default=0))
-    is_active = exchange.account_record(name).status is AccountStatus.ACTIVE
-    balances = {record.asset: record for record in exchange.balances(name)}
+    """The status and the balances of the account. Its commission is the highest that it pays in any instrument."""
+    state, name = call.reads.state, call.known_signer.account
+    fees = [signer_fees(call, instrument) for instrument in named_instruments(call)]
+    maker, taker = max((maker for maker, _ in fees), default=0), max((taker for _, taker in fees), default=0)
+    is_active = account_of(state, name).status is AccountStatus.ACTIVE
+    balances = {record.asset: record for record in balances_of(state, name)}
     changed_at = await _changed_at(call)
     return {
-        "makerCommission": -(-highest.maker // _COMMISSIONS_IN_ONE),
-        "takerCommission": -(-highest.taker // _COMMISSIONS_IN_ONE),
+        "makerCommission": -(-maker // _COMMISSIONS_IN_ONE),
+        "takerCommission": -(-taker // _COMMISSIONS_IN_ONE),
         "buyerCommission": 0,
         "sellerCommission": 0,
-        "commissionRates": shapes.rates_to_json(highest),
+        "commissionRates": shapes.rates_to_json((maker, taker)),
         "canTrade": is_active,
         "canWithdraw": is_active,
         "canDeposit": is_active,
@@ -109,7 +110,7 @@ async def account(call: Call) -> Json:
                 "free": number_text(balances[asset].free) if asset in balances else decimal_text(0, decimals),
                 "locked": number_text(balances[asset].held) if asset in balances else decimal_text(0, decimals),
             }
-            for asset, decimals in exchange.assets.values()
+            for asset, decimals in assets_of(state).values()
             if asset in balances or not call.values["omitZeroBalances"]
         ],
         "permissions": ["SPOT"],
@@ -120,9 +121,8 @@ async def account(call: Call) -> Json:
 async def _changed_at(call: Call) -> int:
     """When the account last changed. If the history cannot tell, it is the time of the last entry of the log."""
     reads, name = call.reads, call.known_signer.account
-    exchange = reads.state.exchange
-    now = exchange.time
-    if any(instrument.fee_account == name for instrument in exchange.instruments.values()):
+    now = progress_of(reads.state).time
+    if any(instrument.fee_account == name for instrument in instruments_of(reads.state).values()):
         return now  # The history does not find trades by who gets their fees.
     if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
         return now
@@ -132,32 +132,29 @@ async def _changed_at(call: Call) -> int:
 
 async def commission(call: Call) -> Json:
     instrument = call.instrument()
-    return {"symbol": instrument.symbol, **shapes.commissions_to_json(fees_of(call, instrument))}
+    return {"symbol": instrument.symbol, **shapes.commissions_to_json(signer_fees(call, instrument))}
 
 
 async def trade_fees(call: Call) -> list[Json]:
+    fees = {instrument.symbol: signer_fees(call, instrument) for instrument in named_instruments(call)}
     return [
-        {
-            "symbol": instrument.symbol,
-            "makerCommission": shapes.rate_text(fees_of(call, instrument).maker),
-            "takerCommission": shapes.rate_text(fees_of(call, instrument).taker),
-        }
-        for instrument in named_instruments(call)
+        {"symbol": symbol, "makerCommission": shapes.rate_text(maker), "takerCommission": shapes.rate_text(taker)}
+        for symbol, (maker, taker) in fees.items()
     ]
 
 
-def fees_of(call: Call, instrument: Instrument) -> Fees:
-    settlement = call.reads.state.exchange.books[instrument.symbol].listing.settlement
-    assert settlement is not None, "only instruments with assets are listed"
-    return settlement.fees_of(call.known_signer.account)
+def signer_fees(call: Call, instrument: Instrument) -> FeeRates:
+    fees = fees_of(call.reads.state, call.known_signer.account, instrument.symbol)
+    assert fees is not None, "only instruments with assets are listed"
+    return fees
 
 
 # --- Limits ----------------------------------------------------------------------------------------------------------
 
 
 async def filters(call: Call) -> Json:
-    """All accounts have the same."""
-    has_trailing = call.reads.state.exchange.feature_level >= LEVEL
+    """The filters of a symbol. All accounts have the same ones."""
+    has_trailing = feature_level_of(call.reads.state) >= LEVEL
     return {
         "exchangeFilters": [],
         "symbolFilters": market_shapes.filters_to_json(

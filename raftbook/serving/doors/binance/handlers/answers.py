@@ -7,10 +7,12 @@ from collections.abc import AsyncIterator, Sequence
 
 from raftbook.errors import NotReadyError, OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import Json
+from raftbook.queries.orders import entered_terms, has_ending_orders, remembered_order
+from raftbook.queries.venue import instruments_of
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.history.items import prevented_matches
 from raftbook.serving.desk.list_pasts import best_known_lists
-from raftbook.serving.desk.order_pasts import KnownOrder, best_known, entered_terms, known_orders
+from raftbook.serving.desk.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.serving.doors.binance.handlers.account import fills
@@ -51,7 +53,7 @@ def placed_document(
     matches = []
     for match in prevented_matches(execution.events):
         if match.taker_order_id == order_id:
-            maker = call.reads.state.exchange.order(match.maker_order_id)
+            maker = remembered_order(call.reads.state, match.maker_order_id)
             price = match.price or (None if maker is None else maker.price)
             matches.append(shapes.match_to_json(match, price, instrument))
     return {**document, "preventedMatches": matches} if matches else document
@@ -78,8 +80,8 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
     for event in _cancels(execution):
         groups.setdefault(event.order.list_id or event.order.order_id, []).append(event.order)
     # If the terms of an order have changed, only the history knows whether self-trade prevention did that.
-    exchange, firsts = reads.state.exchange, [group[0] for group in groups.values()]
-    changed = [one for one in firsts if one.list_id is None and entered_terms(exchange, one.order_id) is not None]
+    state, firsts = reads.state, [group[0] for group in groups.values()]
+    changed = [one for one in firsts if one.list_id is None and entered_terms(state, one.order_id) is not None]
     pasts = {known.order.order_id: known for known in await best_known(reads, changed)}
     lists = await best_known_lists(reads, call.known_signer.account, filter(None, (one.list_id for one in firsts)))
     pasts |= {known.order.order_id: known for orders in lists.values() for known in orders}
@@ -87,7 +89,7 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
     def write(group: list[OrderState]) -> Json:
         group = sorted(group, key=lambda order: order.order_id)
         canceled = [pasts.get(order.order_id) or KnownOrder(order) for order in group]
-        instrument = exchange.instruments[group[0].symbol]
+        instrument = instruments_of(state)[group[0].symbol]
         reports = [shapes.canceled_to_json(known, name, time, instrument) for known in canceled]
         if (list_id := group[0].list_id) is None:
             return reports[0]
@@ -115,8 +117,8 @@ async def all_cancels(call: Call, symbol: str, execution: Execution) -> AsyncIte
         if (newer := feed.entries_after(index)) is None:
             raise unknown
         entries += newer
-        index, in_book = feed.index, feed.exchange.registry.in_book(account, symbol)
-        if in_book.count == sum(group.count for group in in_book.groups):
+        index = feed.index
+        if not has_ending_orders(feed, account, symbol):
             break
         try:
             await desk.catch_up(index + 1, is_linearizable=False, wait_s=TIMEOUT_S)

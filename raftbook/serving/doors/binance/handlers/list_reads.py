@@ -10,10 +10,12 @@ from typing import Final
 from msgspec import msgpack
 
 from raftbook.formats.json import Json
+from raftbook.queries.order_search import GLANCES_A_COPY, latest_list_id
+from raftbook.queries.orders import remembered_list
+from raftbook.queries.venue import instruments_of
 from raftbook.records.history.questions import Find
-from raftbook.serving.desk.list_pasts import best_known_lists, find_lists, known_lists, lists_ended, remembered_orders
+from raftbook.serving.desk.list_pasts import best_known_lists, find_lists, known_lists, lists_ended
 from raftbook.serving.desk.order_pasts import KnownOrder
-from raftbook.serving.desk.order_search import GLANCES_A_COPY
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.serving.doors.binance.common.errors import (
     BAD_COMBINATION,
@@ -38,16 +40,7 @@ async def live_list(call: Call, list_id: int | None, name: str | None, symbol: s
     account = call.known_signer.account
 
     def latest_id() -> Iterator[bytes]:
-        known = call.reads.state.exchange.registry.accounts.get(account)
-        for order in reversed(known.open_orders.values()) if known else ():
-            if (
-                order.order_list is not None
-                and order.tail is not None
-                and name == order.tail.fields["client_list_id"]
-                and symbol in (None, order.symbol)
-            ):
-                yield b"%d" % order.order_list.list_id
-                return
+        yield b"%d" % latest_list_id(call.reads.state, account, name, symbol)
 
     if list_id is None:
         count = call.reads.feed.open_order_count(account)
@@ -55,10 +48,10 @@ async def live_list(call: Call, list_id: int | None, name: str | None, symbol: s
             found: Iterable[bytes] = latest_id()
         else:
             found = await call.desk.slices.values(call.caller.name, count // GLANCES_A_COPY, latest_id)
-        list_id = max(map(int, found), default=0)
+        list_id = max(map(int, found))
     return [
         order
-        for order in remembered_orders(call.reads.state.exchange, account, list_id)
+        for order in remembered_list(call.reads.state, list_id, account)
         if order.status in LIVE_STATUSES and name in (None, order.client_list_id) and symbol in (None, order.symbol)
     ]
 
@@ -126,7 +119,7 @@ async def _by_time(call: Call, times: range, limit: int, *, newest_first: bool) 
 
 
 async def _live_ids(call: Call) -> AsyncIterator[list[int]]:
-    """Rising, some at a time."""
+    """The ids of the signer's live lists, in rising order and some at a time."""
 
     def one_of_each(orders: Iterator[OrderState]) -> Iterable[OrderState]:
         return {order.list_id: order for order in orders if order.list_id is not None}.values()
@@ -136,5 +129,5 @@ async def _live_ids(call: Call) -> AsyncIterator[list[int]]:
 
 
 def _listed(call: Call, lists: Iterable[list[KnownOrder]]) -> list[list[KnownOrder]]:
-    instruments = call.reads.state.exchange.instruments
+    instruments = instruments_of(call.reads.state)
     return [orders for orders in lists if is_listed(instruments[orders[0].order.symbol])]

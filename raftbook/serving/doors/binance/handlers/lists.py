@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from raftbook.engine.exchange import Exchange
 from raftbook.formats.json import Json
+from raftbook.queries import State
+from raftbook.queries.markets import last_price_of
+from raftbook.queries.orders import remembered_order
+from raftbook.queries.venue import feature_level_of
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import Call, Handler
 from raftbook.serving.doors.binance.common.errors import (
@@ -39,7 +42,7 @@ def placing(form: Form) -> Handler:
     async def place_list(call: Call) -> Json:
         instrument = call.instrument()
         command, names = new_list(call, form)
-        if call.reads.state.exchange.feature_level < LEVEL:
+        if feature_level_of(call.reads.state) < LEVEL:
             raise below_level(call, "An order list")
         for _ in command.orders:
             call.order_counts.add(command.account)
@@ -59,21 +62,21 @@ def placing(form: Form) -> Handler:
 
 async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fault | None:
     """What Binance refuses, and the exchange would accept."""
-    exchange = call.reads.state.exchange
-    if any(_is_in_use(exchange, order) for order in command.orders):
+    state = call.reads.state
+    if any(_is_in_use(state, order) for order in command.orders):
         return None  # It may be a copy, which only the exchange can tell.
     if await live_list(call, None, command.client_list_id):
         return DUPLICATE
     if call.is_strict and command.list_type is not ListType.OTO:
-        last = exchange.books[command.symbol].last_price if command.list_type is ListType.OCO else None
+        last = last_price_of(state, command.symbol) if command.list_type is ListType.OCO else None
         if not _are_in_sequence(command.orders[-2], command.orders[-1], last, instrument.price_decimals):
             return WRONG_PRICES
     return None
 
 
-def _is_in_use(exchange: Exchange, order: NewOrder) -> bool:
+def _is_in_use(state: State, order: NewOrder) -> bool:
     """Whether this generation of its client order id, or a later one, is known."""
-    namesake = exchange.order_by_client_id(order.account, order.client_order_id)
+    namesake = remembered_order(state, order.client_order_id, order.account)
     return namesake is not None and (getattr(namesake, "generation", None) or 0) >= (order.generation or 0)
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, Literal
 
-from raftbook.engine.state.event_writer import TRADES_KEPT
-from raftbook.engine.state.order_book import BookSide
 from raftbook.formats.json import Json, decimal_text
 from raftbook.market_data.aggregates import Aggregate, aggregates_of
+from raftbook.queries.markets import depth_of, kept_trades, last_price_of, recent_trades, status_of, ticker_of
+from raftbook.queries.venue import assets_of, feature_level_of, instruments_of
 from raftbook.records.history.questions import (
     Aggregates,
     Answer,
@@ -40,7 +40,7 @@ Write = Callable[[Instrument], Json]
 SYMBOL_STATUS: Final = matching("|".join([*dict.fromkeys(market_shapes.STATUSES.values()), "END_OF_DAY"]))._replace(
     fault=INVALID_STATUS
 )
-"""No instrument here has the last one."""
+"""The statuses that a request may name. END_OF_DAY is valid, but no instrument has it."""
 
 
 async def ping(_: Call) -> Json:
@@ -60,18 +60,18 @@ async def system_status(_: Call) -> Json:
 async def asset_details(call: Call) -> Json:
     """Money does not come or go through this API. Some clients do not start without this answer."""
     details = {"minWithdrawAmount": "0", "depositStatus": False, "withdrawFee": "0", "withdrawStatus": False}
-    wanted, assets = call.values["asset"], call.reads.state.exchange.assets
+    wanted, assets = call.values["asset"], assets_of(call.reads.state)
     return dict.fromkeys(assets if wanted is None else assets.keys() & {wanted}, details)
 
 
 async def exchange_info(call: Call) -> Json:
     values = call.values
-    books, listed = call.reads.state.exchange.books, _with_status(call, _named(call))
-    statuses = {one.symbol: books[one.symbol].status for one in listed}
+    state, listed = call.reads.state, _with_status(call, _named(call))
+    statuses = {one.symbol: status_of(state, one.symbol) for one in listed}
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     has_sets = values["showPermissionSets"] is not False
-    has_lists = call.reads.state.exchange.feature_level >= LEVEL
+    has_lists = feature_level_of(state) >= LEVEL
 
     def write(instrument: Instrument) -> Json:
         status = statuses[instrument.symbol]
@@ -103,7 +103,7 @@ async def reference_price(call: Call) -> Json:
 
 def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
     """The price band lies around the last price. Without a band or a trade, there is no reference price."""
-    price = None if instrument.price_band is None else reads.state.exchange.books[instrument.symbol].last_price
+    price = None if instrument.price_band is None else last_price_of(reads.state, instrument.symbol)
     return {
         "symbol": instrument.symbol,
         "referencePrice": None if price is None else decimal_text(price, instrument.price_decimals),
@@ -126,10 +126,10 @@ def named_instruments(call: Call) -> list[Instrument]:
 
 
 def _with_status(call: Call, instruments: list[Instrument]) -> list[Instrument]:
-    status, books = call.values.get("symbolStatus"), call.reads.state.exchange.books
+    status, state = call.values.get("symbolStatus"), call.reads.state
     if status is None:
         return instruments
-    return [one for one in instruments if market_shapes.STATUSES[books[one.symbol].status] == status]
+    return [one for one in instruments if market_shapes.STATUSES[status_of(state, one.symbol)] == status]
 
 
 def _named(call: Call) -> list[Instrument]:
@@ -138,7 +138,7 @@ def _named(call: Call) -> list[Instrument]:
         if symbols is not None:
             raise BinanceError(BAD_COMBINATION)
         return [call.instrument()]
-    known = call.reads.state.exchange.instruments
+    known = instruments_of(call.reads.state)
     if symbols is None:
         return [instrument for instrument in known.values() if is_listed(instrument)]
     found = [known[symbol] for symbol in symbols if symbol in known and is_listed(known[symbol])]
@@ -160,9 +160,8 @@ async def depth(call: Call) -> Json:
     limit = call.values["limit"]
     (instrument,) = named_instruments(call)
     async with call.desk.reading(call.caller, 2 * limit):
-        exchange = call.reads.state.exchange
-        bids, asks = exchange.depth(instrument.symbol, limit)
-        sequence = exchange.books[instrument.symbol].sequence
+        bids, asks = depth_of(call.reads.state, instrument.symbol, limit)
+        sequence = call.reads.feed.sequence(instrument.symbol)
 
     def write(level: tuple[int, int]) -> list[str]:
         return market_shapes.level_to_json(level, instrument)
@@ -176,20 +175,16 @@ async def book_tickers(call: Call) -> Json | Items:
 
 async def prices(call: Call) -> Json | Items:
     def write(instrument: Instrument) -> Json:
-        price = call.reads.state.exchange.books[instrument.symbol].last_price
+        price = last_price_of(call.reads.state, instrument.symbol)
         return {"symbol": instrument.symbol, "price": decimal_text(price or 0, instrument.price_decimals)}
 
     return of_each(call, named_instruments(call), write)
 
 
 def best_prices(reads: Reads, instrument: Instrument) -> Json:
-    book = reads.state.exchange.books[instrument.symbol]
-
-    def best(side: BookSide) -> list[str]:
-        level = side.best
-        return market_shapes.level_to_json((0, 0) if level is None else (level.price, level.quantity), instrument)
-
-    (bid_price, bid_quantity), (ask_price, ask_quantity) = best(book.bids), best(book.asks)
+    bid, ask = ticker_of(reads.state, instrument.symbol).best
+    bid_price, bid_quantity = market_shapes.level_to_json(bid or (0, 0), instrument)
+    ask_price, ask_quantity = market_shapes.level_to_json(ask or (0, 0), instrument)
     prices = {"bidPrice": bid_price, "bidQty": bid_quantity, "askPrice": ask_price, "askQty": ask_quantity}
     return {"symbol": instrument.symbol, **prices}
 
@@ -200,7 +195,7 @@ def best_prices(reads: Reads, instrument: Instrument) -> Json:
 async def trades(call: Call) -> Items:
     instrument = call.instrument()
     if call.values.get("fromId") is None:
-        found = call.reads.state.recent_trades(instrument.symbol, limit=call.values["limit"])
+        found = recent_trades(call.reads.state, instrument.symbol, limit=call.values["limit"])
     else:
         found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
     return Items(found, lambda trade: market_shapes.trade_to_json(trade, instrument))
@@ -226,9 +221,9 @@ async def aggregate_trades(call: Call) -> Items:
 
 def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
     """None if the trades that the book keeps are too few. The first of them may continue an aggregate."""
-    kept = reads.state.recent_trades(symbol)
-    found = aggregates_of(kept)
-    return found[-limit:] if len(found) > limit or len(kept) < TRADES_KEPT else None
+    kept, is_all = kept_trades(reads.state, symbol)
+    found = aggregates_of([*map(decode_trade, kept)])
+    return found[-limit:] if len(found) > limit or is_all else None
 
 
 async def find_trades(

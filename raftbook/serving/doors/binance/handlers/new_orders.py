@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
-from raftbook.engine.exchange import Exchange
+from raftbook.queries import State
+from raftbook.queries.markets import last_price_of
+from raftbook.queries.orders import refusal_of
+from raftbook.queries.venue import feature_level_of
 from raftbook.serving.doors.binance.common.calls import Call
 from raftbook.serving.doors.binance.common.errors import (
     BAD_COMBINATION,
@@ -66,10 +69,10 @@ OF_MATCHING: Final = (Reason.POST_ONLY_WOULD_TRADE, Reason.WOULD_TRIGGER, Reason
 _MICROSECOND_NS: Final = 1_000
 
 
-def new_order(call: Call, exchange: Exchange) -> NewOrder:
+def new_order(call: Call, state: State) -> NewOrder:
     values, signer = call.values, call.known_signer
     check_terms(values, values["type"])
-    level = exchange.feature_level
+    level = feature_level_of(state)
     command = order_from(values, signer.account, values["newClientOrderId"] or signer.order_id, signer.not_after, level)
     if level < LEVEL:
         need = "The setting [binance] strict" if call.is_strict else _what_is_new(values)
@@ -78,14 +81,14 @@ def new_order(call: Call, exchange: Exchange) -> NewOrder:
     if not call.is_strict:
         return command
     if command.price is None and command.peg is None:
-        _check_notional(call, exchange, command)
+        _check_notional(call, state, command)
     return _made_strict(call, command)
 
 
-def _check_notional(call: Call, exchange: Exchange, command: NewOrder) -> None:
+def _check_notional(call: Call, state: State, command: NewOrder) -> None:
     """The exchange checks only orders that have a price. Others count at their stop price, or at the last trade."""
-    instrument = call.instrument_in(exchange)
-    last = exchange.books[instrument.symbol].last_price
+    instrument = call.instrument_in(state)
+    last = last_price_of(state, instrument.symbol)
     price = command.stop_price or (None if last is None else Number(last, instrument.price_decimals))
     worth = command.spend or command.proceeds
     if worth is None and price is not None:
@@ -191,8 +194,8 @@ def generation_of(call: Call) -> int:
     return call.known_signer.sent_at // _MICROSECOND_NS
 
 
-def check_order(exchange: Exchange, command: NewOrder, passed_over: Collection[Reason]) -> None:
+def check_order(state: State, command: NewOrder, passed_over: Collection[Reason]) -> None:
     """Raises if the exchange would refuse the order now, unless it is for one of the reasons `passed_over`."""
-    refusal = exchange.refusal_of(command)
-    if refusal is not None and refusal.reason not in passed_over:
-        raise BinanceError(fault_of_refusal(refusal.reason, refusal.detail, command))
+    refusal = refusal_of(state, command)
+    if refusal is not None and refusal[0] not in passed_over:
+        raise BinanceError(fault_of_refusal(refusal[0], refusal[1], command))

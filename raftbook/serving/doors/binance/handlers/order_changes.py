@@ -7,11 +7,13 @@ from typing import Final, NamedTuple
 
 from msgspec import Raw, msgpack
 
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
 from raftbook.formats.json import Json
-from raftbook.serving.desk.list_pasts import best_known_lists, remembered_orders
-from raftbook.serving.desk.order_pasts import KnownOrder, entered_terms
+from raftbook.queries import State
+from raftbook.queries.orders import entered_terms, remembered_list, remembered_order
+from raftbook.queries.venue import feature_level_of
+from raftbook.serving.desk.list_pasts import best_known_lists
+from raftbook.serving.desk.order_pasts import KnownOrder
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import Call
 from raftbook.serving.doors.binance.common.errors import (
@@ -42,7 +44,6 @@ from raftbook.serving.doors.binance.handlers.orders import (
     read_cancel,
 )
 from raftbook.serving.server.formats.slices import Items, Packed
-from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
@@ -55,7 +56,7 @@ RESTRICTIONS: Final = {"ONLY_NEW": "NEW", "ONLY_PARTIALLY_FILLED": "PARTIALLY_FI
 
 
 async def cancel(call: Call) -> Raw:
-    cancellation = read_cancel(call, call.reads.state.exchange)
+    cancellation = read_cancel(call, call.reads.state)
     return await answer_to(cancellation, await _cancel(cancellation))
 
 
@@ -103,18 +104,18 @@ _NOT_ATTEMPTED: Final = _Part("NOT_ATTEMPTED", None)
 
 async def cancel_replace(call: Call) -> Json:
     """Checks the new order, cancels the old one, and enters the new one. Until its cancel, the old one can trade."""
-    instrument, values, exchange = call.instrument(), call.values, call.reads.state.exchange
+    instrument, values, state = call.instrument(), call.values, call.reads.state
     order_id, client_order_id = values["cancelOrderId"], values["cancelOrigClientOrderId"]
     if order_id is None and client_order_id is None:
         raise BinanceError(MALFORMED, "cancelOrderId")
-    command = new_order(call, exchange)
-    check_order(exchange, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
-    namesake = exchange.order_by_client_id(command.account, command.client_order_id)
+    command = new_order(call, state)
+    check_order(state, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
+    namesake = remembered_order(state, command.client_order_id, command.account)
     _check_name(call, namesake, named_order(call, order_id, client_order_id))
     call.order_counts.add(command.account)
     may_fail = values["cancelReplaceMode"] == "ALLOW_FAILURE"
     try:
-        cancellation = cancellation_of(call, exchange, order_id, client_order_id, values["cancelNewClientOrderId"])
+        cancellation = cancellation_of(call, state, order_id, client_order_id, values["cancelNewClientOrderId"])
         execution = await _cancel(cancellation)
     except BinanceError as refusal:  # After any other error, the cancel was not taken, or its outcome is unknown.
         canceled = _Part("FAILURE", refusal.fault.to_json())
@@ -123,7 +124,7 @@ async def cancel_replace(call: Call) -> Json:
         old = order_of(execution)
         if old.client_order_id == command.client_order_id:
             namesake = old
-        if namesake is not None and call.reads.state.exchange.feature_level >= LEVEL:
+        if namesake is not None and feature_level_of(call.reads.state) >= LEVEL:
             command = _succeeding(command, namesake)
         has_traded_meanwhile = values["cancelRestrictions"] == "NEW" and old.filled_quantity > 0
         is_stopped = has_traded_meanwhile and not may_fail
@@ -149,7 +150,7 @@ def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None)
     ends_too = (namesake.list_id or namesake.order_id) == (old.list_id or old.order_id)
     if is_copy or (namesake.status in LIVE_STATUSES and not ends_too):
         raise BinanceError(DUPLICATE)
-    if call.reads.state.exchange.feature_level < LEVEL:
+    if feature_level_of(call.reads.state) < LEVEL:
         raise below_level(call, "Using a client order id again")
 
 
@@ -180,7 +181,7 @@ async def amend(call: Call) -> Json:
     known = await find_order(call)
     if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
         raise BinanceError(KEEPS_ITS_ID)
-    if _is_in_pending_opo(call.reads.state.exchange, known.order):
+    if _is_in_pending_opo(call.reads.state, known.order):
         raise BinanceError(PENDING_OPO)
     units = quantity.to_units(instrument.quantity_decimals)
     if units is not None:
@@ -202,8 +203,8 @@ async def amend(call: Call) -> Json:
     return document
 
 
-def _is_in_pending_opo(exchange: Exchange, order: OrderState) -> bool:
+def _is_in_pending_opo(state: State, order: OrderState) -> bool:
     """Whether its list has an inactive exit with the quantity of the entry. It would not follow an amended entry."""
-    orders = [] if order.list_id is None else remembered_orders(exchange, order.account, order.list_id)
-    entered = [entered_terms(exchange, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
-    return any(terms is not None and terms.quantity == NONE for terms in entered)
+    orders = [] if order.list_id is None else remembered_list(state, order.list_id, order.account)
+    entered = [entered_terms(state, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
+    return any(terms is not None and terms.quantity is None for terms in entered)

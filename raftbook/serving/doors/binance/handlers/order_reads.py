@@ -11,6 +11,9 @@ from itertools import islice
 from msgspec import msgpack
 
 from raftbook.formats.json import Json
+from raftbook.queries.order_search import Conditions, found_orders, search_size
+from raftbook.queries.orders import entered_terms, is_forgotten, remembered_order
+from raftbook.queries.venue import feature_level_of, instruments_of
 from raftbook.records.history.items import PreventedMatch
 from raftbook.records.history.questions import Find, FindEnds
 from raftbook.serving.desk.order_pasts import (
@@ -20,10 +23,8 @@ from raftbook.serving.desk.order_pasts import (
     best_known_parts,
     changes_of,
     ended_orders,
-    entered_terms,
     known_orders,
 )
-from raftbook.serving.desk.order_search import Conditions, found_orders, search_size
 from raftbook.serving.doors.binance.common import shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.serving.doors.binance.common.errors import (
@@ -35,7 +36,6 @@ from raftbook.serving.doors.binance.common.errors import (
 )
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, below_level
 from raftbook.serving.server.formats.slices import Items, Packed
-from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
@@ -70,10 +70,8 @@ async def find_order(call: Call) -> KnownOrder:
 
 def named_order(call: Call, order_id: int | None, client_order_id: str | None) -> OrderState | None:
     """The signer's order in the request's symbol that has these ids, if the exchange remembers it."""
-    exchange, account = call.reads.state.exchange, call.known_signer.account
-    found = (
-        exchange.order_by_client_id(account, client_order_id or "") if order_id is None else exchange.order(order_id)
-    )
+    account = call.known_signer.account
+    found = remembered_order(call.reads.state, (client_order_id or "") if order_id is None else order_id, account)
     return found if found is not None and is_named(found, call.values["symbol"], account, client_order_id) else None
 
 
@@ -84,8 +82,8 @@ def is_named(order: OrderState, symbol: str, account: str, client_order_id: str 
 
 async def _forgotten_order(call: Call, order_id: int, client_order_id: str | None = None) -> KnownOrder | None:
     """As `named_order`, for an order that only the history has."""
-    registry, account = call.reads.state.exchange.registry, call.known_signer.account
-    if order_id in registry.orders or order_id > registry.last_order_id:
+    account = call.known_signer.account
+    if not is_forgotten(call.reads.state, order_id):
         return None
     found = await ended_orders(call.reads, FindEnds(account, (order_id,)))
     return next((one for one in found if is_named(one.order, call.values["symbol"], account, client_order_id)), None)
@@ -95,7 +93,7 @@ async def _forgotten_order(call: Call, order_id: int, client_order_id: str | Non
 
 
 async def open_orders(call: Call) -> Items:
-    instruments = call.reads.state.exchange.instruments
+    instruments = instruments_of(call.reads.state)
     symbol = None if call.values["symbol"] is None else call.instrument().symbol
     found = await account_orders(
         call, symbol, LIVE_STATUSES, lambda orders: (one for one in orders if is_listed(instruments[one.symbol]))
@@ -162,9 +160,9 @@ async def account_orders(
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
 
     def chosen() -> Iterator[bytes]:
-        yield from map(encode_plain, choose(found_orders(call.reads.state.exchange, conditions)))
+        yield from map(encode_plain, choose(found_orders(call.reads.state, conditions)))
 
-    size = search_size(call.reads.state.exchange, conditions, sys.maxsize)
+    size = search_size(call.reads.state, conditions, sys.maxsize)
     return await call.desk.slices.values(call.caller.name, size, chosen)
 
 
@@ -179,11 +177,10 @@ async def amendments(call: Call) -> list[Json]:
         raise BinanceError(UNKNOWN_ORDER)
     if not _replaces(changes):
         return []
-    entered = entered_terms(call.reads.state.exchange, values["orderId"])
+    entered = entered_terms(call.reads.state, values["orderId"])
     if entered is None:
         raise BinanceError(ARCHIVED)  # The history does not have the quantity that it was entered with.
-    found, decrement = [], 0
-    quantity = None if entered.quantity == NONE else entered.quantity  # An exit may have left it to the exchange.
+    found, decrement, quantity = [], 0, entered.quantity
     for change in changes:
         if isinstance(change, PreventedMatch):
             decrement += change.quantity_of(values["orderId"])
@@ -215,7 +212,7 @@ async def prevented_matches(call: Call) -> list[Json]:
 
 async def _changes(call: Call, order_id: int) -> list[Change] | None:
     """None if the signer has no such order."""
-    if call.reads.state.exchange.feature_level < LEVEL:
+    if feature_level_of(call.reads.state) < LEVEL:
         raise below_level(call, "This request")
     if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:
         return None
@@ -228,15 +225,15 @@ def _replaces(changes: Sequence[Change]) -> list[OrderEvent]:
 
 async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Change]]) -> int | None:
     """The price that the maker had at the match. None if that is not known any more."""
-    exchange, maker_id = call.reads.state.exchange, match.maker_order_id
+    state, maker_id = call.reads.state, match.maker_order_id
     replaces = _replaces(makers[maker_id])
     if earlier := [one for one in replaces if (one.sequence or 0) < match.sequence]:
         return earlier[-1].order.price
-    maker = exchange.order(maker_id)
+    maker = remembered_order(state, maker_id)
     if replaces:
-        entered = entered_terms(exchange, maker_id)
+        entered = entered_terms(state, maker_id)
         is_pegged = getattr(maker, "peg", None) is not None  # Its entered price is only a limit.
-        return entered.price if entered is not None and entered.price > 0 and not is_pegged else None
+        return entered.price if entered is not None and not is_pegged else None
     if maker is not None:
         return maker.price
     forgotten = await _forgotten_order(call, maker_id)

@@ -6,10 +6,10 @@ from typing import Final, final
 
 from msgspec import Raw
 
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import OutcomeUnknownError
 from raftbook.formats.json import Json, dumps
-from raftbook.serving.desk.order_pasts import entered_terms
+from raftbook.queries import State
+from raftbook.queries.orders import entered_terms, remembered_order, symbol_of_order
 from raftbook.serving.doors.binance.common import shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.serving.doors.binance.common.errors import (
@@ -21,7 +21,7 @@ from raftbook.serving.doors.binance.common.errors import (
     fault_of_refusal,
 )
 from raftbook.serving.doors.binance.common.order_text import acknowledged_text, canceled_text, order_id_in, placed_text
-from raftbook.serving.doors.binance.handlers.account import fees_of
+from raftbook.serving.doors.binance.handlers.account import signer_fees
 from raftbook.serving.doors.binance.handlers.answers import (
     canceled_documents,
     copied_documents,
@@ -95,7 +95,7 @@ class Cancellation:
     def answer(self, execution: Execution) -> bytes | None:
         """The JSON, if the exchange has canceled the order. None if it needs `answer_from_history`."""
         order = execution.order_bytes()
-        if entered_terms(self.call.reads.state.exchange, order_id_in(order)) is not None:
+        if entered_terms(self.call.reads.state, order_id_in(order)) is not None:
             return None
         return canceled_text(order, self._name, execution.timestamp, self._instrument)
 
@@ -108,34 +108,32 @@ class Cancellation:
 Submission = Placement | Cancellation
 
 
-def read_order(call: Call, exchange: Exchange) -> Placement:
-    instrument = call.instrument_in(exchange)
-    command = new_order(call, exchange)
+def read_order(call: Call, state: State) -> Placement:
+    instrument = call.instrument_in(state)
+    command = new_order(call, state)
     call.order_counts.add(command.account)
     return Placement(call, command, instrument, call.is_strict)
 
 
-def read_cancel(call: Call, exchange: Exchange) -> Cancellation:
+def read_cancel(call: Call, state: State) -> Cancellation:
     values = call.values
     order_id, client_order_id = values["orderId"], values["origClientOrderId"]
     if order_id is None and client_order_id is None:
         raise BinanceError(MALFORMED, "orderId")
-    return cancellation_of(call, exchange, order_id, client_order_id, values["newClientOrderId"])
+    return cancellation_of(call, state, order_id, client_order_id, values["newClientOrderId"])
 
 
 def cancellation_of(
-    call: Call, exchange: Exchange, order_id: int | None, client_order_id: str | None, name: str | None
+    call: Call, state: State, order_id: int | None, client_order_id: str | None, name: str | None
 ) -> Cancellation:
     """The cancel of an order that has both ids, if both are given. `name` is that of the cancel."""
-    instrument, signer = call.instrument_in(exchange), call.known_signer
+    instrument, signer = call.instrument_in(state), call.known_signer
     # If this node does not know the order yet, the exchange decides.
     if order_id is None:
-        account, named = signer.account, client_order_id or ""
-        # The first is quick.
-        found = exchange.registry.find(account, named) or exchange.order_by_client_id(account, named)
-        is_another = found is not None and found.symbol != instrument.symbol
+        symbol = symbol_of_order(state, client_order_id or "", signer.account)
+        is_another = symbol is not None and symbol != instrument.symbol
     else:
-        known = exchange.order(order_id)
+        known = remembered_order(state, order_id)
         is_another = known is not None and not is_named(known, instrument.symbol, signer.account, client_order_id)
     if is_another:
         raise BinanceError(NOT_CANCELED)
@@ -144,16 +142,16 @@ def cancellation_of(
 
 
 async def place(call: Call) -> Raw:
-    placement = read_order(call, call.reads.state.exchange)
+    placement = read_order(call, call.reads.state)
     return await answer_to(placement, await execute(call, placement.command))
 
 
 async def test(call: Call) -> Json:
     """Checks the order, except for the balance and for whether it would run at once. It enters nothing."""
-    instrument, exchange = call.instrument(), call.reads.state.exchange
-    check_order(exchange, new_order(call, exchange), OF_MATCHING)
+    instrument, state = call.instrument(), call.reads.state
+    check_order(state, new_order(call, state), OF_MATCHING)
     if call.values["computeCommissionRates"]:
-        return shapes.commissions_to_json(fees_of(call, instrument), "ForOrder")
+        return shapes.commissions_to_json(signer_fees(call, instrument), "ForOrder")
     return {}
 
 

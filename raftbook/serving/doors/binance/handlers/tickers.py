@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import average_price
 from raftbook.market_data.candles import CANDLE_INTERVALS, HOUR_NS, MINUTE_NS, Candle, interval_in
+from raftbook.queries.markets import last_price_of, recent_trades
 from raftbook.records.history.questions import FindWindows, Windows
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, Parameter
@@ -65,7 +66,7 @@ async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int)
 
     def window_of(instrument: Instrument) -> _Window:
         candle, before = windows[instrument.symbol]
-        last_price = reads.state.exchange.books[instrument.symbol].last_price or 0
+        last_price = last_price_of(reads.state, instrument.symbol) or 0
         return _Window(candle or flat_candle(question.from_time, last_price), 0 if before is None else before.close)
 
     return window_of
@@ -134,7 +135,7 @@ async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) ->
             price = average_price(candle.notional, candle.volume, prices)
         else:
             price = decimal_text(candle.close, prices)
-        latest = reads.state.recent_trades(instrument.symbol, limit=1)
+        latest = recent_trades(reads.state, instrument.symbol, limit=1)
         closed_at = latest[0].timestamp // MILLISECOND_NS if latest else 0
         return {"mins": AVERAGE_MINUTES, "price": price, "closeTime": closed_at}
 

@@ -10,9 +10,11 @@ from typing import Final
 import msgspec
 from starlette.requests import Request
 
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
 from raftbook.formats.json.numbers import number_text
+from raftbook.queries import State
+from raftbook.queries.accounts import balances_of
+from raftbook.queries.venue import api_keys_of, assets_of, instruments_of
 from raftbook.queries.worth import Held, Medians, held_by
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.movements import changes_by_transfer
@@ -71,21 +73,21 @@ class GroupHandlers(Handlers):
         if not is_open and (key is None or key.role is not Role.ADMIN):
             raise ProblemError(409, "ranking_off", _IS_OFF)
         await settle_read(self._desk, query)
-        asset = query["asset"] or _only_quote_asset(self._reads.state.exchange)
+        asset = query["asset"] or _only_quote_asset(self._reads.state)
 
         async def read() -> Answer:
             turn = self._desk.slices.turn
             contracts: dict[int, list[str]] = {}
 
-            def held(exchange: Exchange, account: str) -> Held:
-                count = len(exchange.instruments)  # A contract may be added between two slices.
+            def held(state: State, account: str) -> Held:
+                count = len(instruments_of(state))  # A contract may be added between two slices.
                 if count not in contracts:
-                    contracts[count] = [one.symbol for one in exchange.instruments.values() if one.is_contract]
-                return held_by(exchange, account, contracts[count])
+                    contracts[count] = [one.symbol for one in instruments_of(state).values() if one.is_contract]
+                return held_by(state, account, contracts[count])
 
             log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
             prices = await prices_in(asset, self._desk, self._medians)
-            valuation = Valuation(prices, {one.fee_account for one in self._reads.state.exchange.instruments.values()})
+            valuation = Valuation(prices, {one.fee_account for one in instruments_of(self._reads.state).values()})
             came_in: dict[str, Counter[str]] = defaultdict(Counter)
 
             def add(transfer: TransferEvent) -> None:
@@ -121,10 +123,10 @@ class GroupHandlers(Handlers):
         """
         given = await read_document(request, self._desk.limits, RosterFile)
         await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
-        assets = {name: asset.decimals for name, asset in self._reads.state.exchange.assets.items()}
+        assets = {name: asset.decimals for name, asset in assets_of(self._reads.state).items()}
         async with self._one_reader:
             roster = await read_roster_apart(given.file, assets, given.deposits, given.sheet)
-        check_owners(roster, _owners(self._reads.state.exchange, roster))
+        check_owners(roster, _owners(self._reads.state, roster))
         earlier: dict[tuple[str, str], str] = {}
 
         def add(transfer: TransferEvent) -> None:
@@ -151,17 +153,17 @@ class GroupHandlers(Handlers):
             question = msgspec.structs.replace(question, cursor=page.cursor)
 
 
-def _owners(exchange: Exchange, roster: Roster) -> Owners:
+def _owners(state: State, roster: Roster) -> Owners:
     keys = (
         KnownKey(key.key_id, key.name, key.role is Role.TRADE, key.accounts, key.revoked_at is not None)
-        for key in exchange.api_keys.records.values()
+        for key in api_keys_of(state).values()
     )
-    funded = (person.account for person in roster.people if exchange.balances(person.account))
-    return Owners((one.fee_account for one in exchange.instruments.values()), keys, funded)
+    funded = (person.account for person in roster.people if balances_of(state, person.account))
+    return Owners((one.fee_account for one in instruments_of(state).values()), keys, funded)
 
 
-def _only_quote_asset(exchange: Exchange) -> str:
-    quoted = {one.quote_asset for one in exchange.instruments.values() if one.quote_asset is not None}
+def _only_quote_asset(state: State) -> str:
+    quoted = {one.quote_asset for one in instruments_of(state).values() if one.quote_asset is not None}
     if len(quoted) != 1:
-        malformed("asset", f"missing; name the asset of the figures ({', '.join(exchange.assets) or 'add one first'})")
+        malformed("asset", f"missing; name the asset of the figures ({', '.join(assets_of(state)) or 'add one first'})")
     return quoted.pop()

@@ -8,10 +8,12 @@ from typing import Final, TypeVar
 from msgspec import Raw
 from starlette.requests import Request
 
-from raftbook.engine.exchange import Exchange
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json import decimal_text, record_to_json
 from raftbook.formats.json.report_text import record_text
+from raftbook.queries import State
+from raftbook.queries.accounts import account_of, active_accounts, balances_of, fees_of
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import accounts_with_money
@@ -41,7 +43,7 @@ class AccountHandlers(Handlers):
     async def list_assets(self, _: Request, query: Query) -> Answer:
         """All assets, in the order in which they were added."""
         log_index = await settle_read(self._desk, query)
-        return Answer([_text(asset) for asset in self._reads.state.exchange.assets.values()], log_index)
+        return Answer([_text(asset) for asset in assets_of(self._reads.state).values()], log_index)
 
     @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
     async def list_balances(self, request: Request, query: Query) -> Answer | Reading:
@@ -53,9 +55,7 @@ class AccountHandlers(Handlers):
         await settle_read(self._desk, query)
         if accounts is not None:
             state = self._reads.state
-            return Answer(
-                [text for account in accounts for text in _texts(state.exchange, account, asset)], state.index
-            )
+            return Answer([text for account in accounts for text in _texts(state, account, asset)], state.index)
 
         async def read() -> Answer:
             index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._desk.slices.turn)
@@ -69,18 +69,18 @@ class AccountHandlers(Handlers):
         account, caller = query["account"], caller_of(request.scope)
         caller.check_account(account)
         log_index = await settle_read(self._desk, query)
-        exchange = self._reads.state.exchange
+        state = self._reads.state
         fees = [
             {
                 "symbol": symbol,
-                "maker_fee": decimal_text(fees.maker, FEE_DECIMALS),
-                "taker_fee": decimal_text(fees.taker, FEE_DECIMALS),
+                "maker_fee": decimal_text(rates[0], FEE_DECIMALS),
+                "taker_fee": decimal_text(rates[1], FEE_DECIMALS),
             }
-            for symbol, book in exchange.books.items()
-            if (settlement := book.listing.settlement) is not None and (fees := settlement.fees_of(account))
+            for symbol in instruments_of(state)
+            if (rates := fees_of(state, account, symbol))
         ]
-        document = {**record_to_json(exchange.account_record(account)), "fees": fees}
-        warning = KnownAccounts(exchange, caller).warning(account)
+        document = {**record_to_json(account_of(state, account)), "fees": fees}
+        warning = KnownAccounts(state, caller).warning(account)
         return Answer(document if warning is None else {**document, "warning": warning}, log_index)
 
     @read_endpoint("/v1/accounts/{account}/value", AccountValue, query=(_IN_ASSET,), tag=_TAG)
@@ -98,7 +98,7 @@ class AccountHandlers(Handlers):
         async def read() -> Answer:
             prices = await prices_in(query["asset"], self._desk, self._medians)
             state = self._reads.state
-            total, balances, positions = account_worth(state.exchange, account, prices)
+            total, balances, positions = account_worth(state, account, prices)
 
             def text(worth: Worth) -> str | None:
                 return None if worth.unpriced else decimal_text(worth.value, prices.decimals)
@@ -113,28 +113,28 @@ class AccountHandlers(Handlers):
             }
             return Answer(document, state.index)
 
-        return Reading(len(self._reads.state.exchange.books), read)
+        return Reading(len(instruments_of(self._reads.state)), read)
 
 
 async def prices_in(asset: str, desk: NodeDesk, medians: Medians) -> Prices:
     """The prices at the moment when this returns. Each median that must be found again takes a turn of its own."""
-    for book in list(desk.reads.state.exchange.books.values()):
-        if not medians.is_known(book):
-            medians.of(book)
+    for symbol in list(instruments_of(desk.reads.state)):
+        if not medians.is_known(desk.reads.state, symbol):
+            medians.of(desk.reads.state, symbol)
             await desk.slices.turn()
-    return Prices(desk.reads.state.exchange, asset, medians.of)
+    return Prices(desk.reads.state, asset, medians.of)
 
 
 async def balances_of_all(
     feed: Callable[[], Feed], asset: str | None, turn: Callable[[], Awaitable[None]]
 ) -> tuple[int, list[Raw]]:
     """The balances of all accounts at one log index, by account and asset."""
-    index, found = await of_all_accounts(feed, lambda exchange, account: _texts(exchange, account, asset), turn)
+    index, found = await of_all_accounts(feed, lambda state, account: _texts(state, account, asset), turn)
     return index, [text for account in sorted(found) for text in found[account]]
 
 
 async def of_all_accounts(
-    feed: Callable[[], Feed], read: Callable[[Exchange, str], _FoundT], turn: Callable[[], Awaitable[None]]
+    feed: Callable[[], Feed], read: Callable[[State, str], _FoundT], turn: Callable[[], Awaitable[None]]
 ) -> tuple[int, dict[str, _FoundT]]:
     """What `read` says of the money of each account, at one log index. Waits for `turn` between two slices.
 
@@ -145,23 +145,23 @@ async def of_all_accounts(
     found: dict[str, _FoundT] = {}
     while True:
         latest = feed()
-        exchange, entries = latest.exchange, latest.entries_after(index)
+        instruments, entries = instruments_of(latest), latest.entries_after(index)
         index = latest.index
         changed: set[str | None] = set()
         if entries is None:  # At first, and after a snapshot.
-            waiting, found = list(exchange.registry.accounts), {}
+            waiting, found = list(active_accounts(latest)), {}
         else:
-            changed = changed.union(*(accounts_with_money(entry.events, exchange.instruments) for entry in entries))
+            changed = changed.union(*(accounts_with_money(entry.events, instruments) for entry in entries))
         for account in (*filter(None, changed), *waiting[-SLICE_ACCOUNTS:]):
-            found[account] = read(exchange, account)
+            found[account] = read(latest, account)
         del waiting[-SLICE_ACCOUNTS:]
         if not waiting:
             return index, found
         await turn()
 
 
-def _texts(exchange: Exchange, account: str, asset: str | None) -> list[Raw]:
-    return [_text(balance) for balance in exchange.balances(account, asset)]
+def _texts(state: State, account: str, asset: str | None) -> list[Raw]:
+    return [_text(balance) for balance in balances_of(state, account, asset)]
 
 
 def _text(record: AssetRecord | BalanceRecord) -> Raw:

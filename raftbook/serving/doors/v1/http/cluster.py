@@ -11,13 +11,14 @@ from raftbook.cluster.maintenance.joining import Invitation, certificate_for, in
 from raftbook.errors import CertificateError, ProblemError
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json import record_to_json
+from raftbook.queries.sessions import session_counts
+from raftbook.queries.venue import api_keys_of, feature_level_of
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
 from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
-from raftbook.serving.doors.v1.http.fix_sessions import summary_of
 from raftbook.serving.doors.v1.reading.query import (
     TRUE,
     Parameter,
@@ -72,17 +73,18 @@ class ClusterHandlers(Handlers):
             }
             for peer in peers
         ]
-        sessions = self._service.state.exchange.sessions
+        count, connected, with_lost_reports = session_counts(self._reads.state)
+        sessions = {"count": count, "connected": connected, "with_lost_reports": with_lost_reports}
         document = {
             "name": self._service.config.cluster.name,
             "id": self._service.cluster_id,
             "leader": self._service.status().leader,
             "quorum": self._service.reaches_majority,
-            "feature_level": self._service.state.exchange.feature_level,
+            "feature_level": feature_level_of(self._reads.state),
             "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
             **self._conflicts(),
-            **({"fix_sessions": summary_of(sessions)} if sessions.by_id or self._service.config.fix.enabled else {}),
+            **({"fix_sessions": sessions} if count or self._service.config.fix.enabled else {}),
             **({} if sees_all else {"digests_hidden": True}),
             "nodes": nodes,
         }
@@ -130,8 +132,7 @@ class ClusterHandlers(Handlers):
     async def list_keys(self, _: Request, query: Query) -> Answer:
         """All keys, including revoked ones, in the order in which they were created."""
         log_index = await settle_read(self._desk, query)
-        records = self._service.state.exchange.api_keys.records
-        return Answer(Items(list(records.values()), record_to_json), log_index)
+        return Answer(Items(list(api_keys_of(self._reads.state).values()), record_to_json), log_index)
 
     @read_endpoint(
         "/v1/keys/{key_id}/hmac-secret",
@@ -147,7 +148,7 @@ class ClusterHandlers(Handlers):
         """
         log_index = await settle_read(self._desk, query)
         master = self._desk.hmac_master
-        record = self._service.state.exchange.api_keys.records.get(query["key_id"])
+        record = api_keys_of(self._reads.state).get(query["key_id"])
         if master is None:
             reason = "this node has no hmac_master_file in [security]"
         elif record is None or self._service.log_time_now - record.created_at > TELLS_SECRET_NS:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from itertools import takewhile
 from operator import eq
 from typing import Final
@@ -10,16 +9,16 @@ from typing import Final
 from starlette.requests import Request
 
 from raftbook.basics.near_names import nearest
-from raftbook.engine.sessions.session import Session
-from raftbook.engine.sessions.table import Sessions, forget_time
 from raftbook.errors import ProblemError
 from raftbook.formats.json import Json
+from raftbook.queries import State
+from raftbook.queries.sessions import SessionStatus, risks_of, sessions_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
 from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, check_no_body, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, READ_WAIT_S, TRUE, Query, flag_parameter, settle_read
 from raftbook.serving.server.formats.slices import Items
-from raftbook.vocabulary.types import DROP_COPY_SUFFIX, Role, SessionAction
+from raftbook.vocabulary.types import DROP_COPY_SUFFIX, Role, SessionAction, SessionType
 
 _TAG: Final = "FIX sessions"
 _ACCEPT_LOSS: Final = flag_parameter("accept_report_loss", "Do it even if the client may miss reports.")
@@ -51,9 +50,8 @@ class FixSessionHandlers(Handlers):
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         log_index = await settle_read(self._desk, query)
-        sessions = self._reads.state.exchange.sessions.by_id.values()
-        shown = sorted((one for one in sessions if accounts is None or one.account in accounts), key=self._names)
-        return Answer(Items([self._document(one) for one in shown], lambda document: document), log_index)
+        sessions = sorted(sessions_of(self._reads.state, accounts), key=self._names)
+        return Answer(Items(sessions, self._document), log_index)
 
     @_control_endpoint("POST", "/end", may_lose_reports=False)
     async def end_fix_session(self, request: Request, query: Query) -> Answer:
@@ -88,22 +86,21 @@ class FixSessionHandlers(Handlers):
         await self._desk.catch_up(None, is_linearizable=True, wait_s=READ_WAIT_S)  # The checks need the latest state.
         session = self._find(query["sender"], query["target"])
         name = " ".join(self._names(session))
-        if action is SessionAction.END and session.connected_at is None:
+        if action is SessionAction.END and session.node is None:
             raise ProblemError(409, "not_connected", f"{name} has no connection, so there is nothing to end")
         refuses_loss = action is not SessionAction.END and query["accept_report_loss"] not in TRUE
-        if refuses_loss and (risks := _risks(session, action)):
+        if refuses_loss and (risks := _risks(self._reads.state, session, action)):
             detail = f"the client of {name} could miss reports: {'; '.join(risks)}. Nothing was done"
             raise ProblemError(409, "reports_at_risk", f"{detail}. To {action.label} it anyway, set accept_report_loss")
         await self._desk.control_session(
             caller_of(request.scope), session.session_id, action, refuses_loss=refuses_loss
         )
         state = self._reads.state
-        kept = state.exchange.sessions.get(session.session_id)
-        document = self._document(kept) if kept is not None else {**self._document(session), "forget_at": None}
-        return Answer(document, state.index)
+        kept = (one for one in sessions_of(state, [session.account]) if one.session_id == session.session_id)
+        return Answer(self._document(next(kept, session._replace(forget_at=None))), state.index)
 
-    def _find(self, sender: str, target: str) -> Session:
-        sessions = {self._names(one): one for one in self._reads.state.exchange.sessions.by_id.values()}
+    def _find(self, sender: str, target: str) -> SessionStatus:
+        sessions = {self._names(one): one for one in sessions_of(self._reads.state)}
         if (sender, target) in sessions:
             return sessions[sender, target]
         # `nearest` compares only the first of many names.
@@ -117,39 +114,15 @@ class FixSessionHandlers(Handlers):
         detail = f"there is no FIX session {sender} {target}; {hint}"
         raise ProblemError(404, "unknown_session", detail, members={"near": near})
 
-    def _names(self, session: Session) -> tuple[str, str]:
+    def _names(self, session: SessionStatus) -> tuple[str, str]:
         """SenderCompID and TargetCompID, as the client writes them."""
-        sender = session.account if session.suffix is None else f"{session.account}@{session.suffix}"
-        return sender, self._reads.config.fix.comp_id + (DROP_COPY_SUFFIX if session.is_drop_copy else "")
+        suffix = DROP_COPY_SUFFIX if session.session_type is SessionType.DROP_COPY else ""
+        return session.sender, self._reads.config.fix.comp_id + suffix
 
-    def _document(self, session: Session) -> Json:
-        (sender, target), outbox = self._names(session), session.outbox
-        return {
-            "sender": sender,
-            "target": target,
-            "account": session.account,
-            "session_type": session.session_type.label,
-            "node": _node_of(session),
-            "cancel_on_disconnect": session.cancel_on_disconnect,
-            "next_incoming": session.next_incoming,
-            "next_outgoing": outbox.limit if outbox.sends_reports else outbox.mark_number,
-            "open_orders": session.open_orders,
-            "resendable_reports": outbox.resendable_count,
-            "waiting_reports": outbox.waiting_count,
-            "has_lost_reports": outbox.has_lost_waiting,
-            "forget_at": forget_time(session),
-        }
-
-
-def summary_of(sessions: Sessions) -> Json:
-    """A FixSummary. O(sessions)."""
-    found = sessions.by_id.values()
-    connected = Counter(node for session in found if (node := _node_of(session)) is not None)
-    return {
-        "count": len(found),
-        "connected": dict(sorted(connected.items())),
-        "with_lost_reports": sum(session.outbox.has_lost_waiting for session in found),
-    }
+    def _document(self, session: SessionStatus) -> Json:
+        document = {"sender": session.sender, "target": self._names(session)[1], **session._asdict()}
+        del document["session_id"]
+        return document | {"session_type": session.session_type.label}
 
 
 def _common_start(one: str, other: str) -> int:
@@ -157,17 +130,13 @@ def _common_start(one: str, other: str) -> int:
     return sum(takewhile(bool, map(eq, one, other)))
 
 
-def _node_of(session: Session) -> str | None:
-    return None if session.connected_at is None else session.connected_at.rpartition(".")[0]
-
-
-def _risks(session: Session, action: SessionAction) -> list[str]:
-    risks = session.risks_of(action)
+def _risks(state: State, session: SessionStatus, action: SessionAction) -> list[str]:
+    risks = _, sent_reports, waiting_reports, open_orders = risks_of(state, session.session_id, action)
     told = (
-        f"it is connected to {_node_of(session)}",
-        f"{_counted(risks.sent_reports, 'sent report')} could not be resent",
-        f"{_counted(risks.waiting_reports, 'waiting report')} would be dropped",
-        f"{_counted(risks.open_orders, 'open order')} would have no session",
+        f"it is connected to {session.node}",
+        f"{_counted(sent_reports, 'sent report')} could not be resent",
+        f"{_counted(waiting_reports, 'waiting report')} would be dropped",
+        f"{_counted(open_orders, 'open order')} would have no session",
     )
     return [words for risk, words in zip(risks, told, strict=True) if risk]
 

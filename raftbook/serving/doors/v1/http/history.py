@@ -13,6 +13,8 @@ from raftbook.formats.json import Json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text
+from raftbook.queries.accounts import balances_of
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.ledger import Holdings, Line
@@ -173,7 +175,7 @@ class HistoryHandlers(Handlers):
         trade = decode_trade(item)
         if trade.maker_fee is None or trade.maker_fee_asset is not None:
             return item
-        quote = self._reads.state.exchange.instruments[trade.symbol].quote_asset
+        quote = instruments_of(self._reads.state)[trade.symbol].quote_asset
         return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
 
     @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
@@ -213,9 +215,8 @@ class HistoryHandlers(Handlers):
             malformed("account", "missing; a ledger is that of one account, so name it")
         paging = _question(query, "transfers")
         log_index = await _settle_page(self._desk, query, paging)
-        exchange, account, asset = self._reads.state.exchange, accounts[0], query["asset"]
-        holdings = Holdings(log_index, exchange.balances(account, asset), exchange.instruments, exchange.assets)
-        question = FindLedger(account, asset, holdings, paging)
+        account, asset = accounts[0], query["asset"]
+        question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
         return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 
@@ -244,10 +245,16 @@ class HistoryHandlers(Handlers):
         return Answer(document, log_index)
 
 
+def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
+    """What an account has now. The history counts back from there."""
+    state = reads.state
+    return Holdings(state.index, balances_of(state, account, asset), instruments_of(state), assets_of(state))
+
+
 def fill_document(answer: Found, reads: Reads) -> Json:
     """One side of a trade, as the owner of the order sees it."""
     trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
-    instrument = reads.state.exchange.instruments[trade.symbol]
+    instrument = instruments_of(reads.state)[trade.symbol]
     bought = (trade.taker_side is Side.BUY) == is_taker
     json: Json = {
         "trade_id": trade.trade_id,
@@ -274,7 +281,7 @@ def fill_document(answer: Found, reads: Reads) -> Json:
 
 
 def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
-    instruments = reads.state.exchange.instruments
+    instruments = instruments_of(reads.state)
     if caller.sees_all:
         return Raw(event_text(item, instruments))
     trade = decode_trade(item)

@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import islice
 from typing import Final
 
 from starlette.requests import Request
 
-from raftbook.engine.state.event_writer import TRADES_KEPT
-from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import Json, book_to_json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.market import candle_to_json, candles_to_json, level3_order_to_json
 from raftbook.formats.json.numbers import price_text
-from raftbook.formats.json.views import listing_writer
 from raftbook.market_data.candles import CANDLE_INTERVALS
+from raftbook.queries import State
 from raftbook.queries.attention import needs_of
+from raftbook.queries.markets import (
+    depth_of,
+    indication_of,
+    kept_trades,
+    last_price_of,
+    listings_of,
+    recent_trades,
+    shown_orders_of,
+    status_of,
+    ticker_of,
+)
+from raftbook.queries.venue import instruments_of, progress_of
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.items import trade_id_of
@@ -39,7 +48,7 @@ from raftbook.serving.doors.v1.reading.query import (
 from raftbook.serving.server.formats.slices import Items
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
+from raftbook.vocabulary.types import MAX_INTEGER
 
 MAX_BOOK_DEPTH: Final = 5_000
 """Price levels of each side, or orders. Without `depth`, this is the number of levels."""
@@ -107,14 +116,14 @@ class MarketHandlers(Handlers):
         symbol, first = query["symbol"], query["from_trade_id"]
         caller = caller_of(request.scope)
         log_index = await settle_read(self._desk, query)
-        instrument = self._reads.state.exchange.instruments[symbol]
-        kept = self._reads.state.exchange.books[symbol].trades[-TRADES_KEPT:]
-        if first is not None and len(kept) == TRADES_KEPT and trade_id_of(kept[0]) > first:
+        state = self._reads.state
+        instrument, (kept, is_all) = instruments_of(state)[symbol], kept_trades(state, symbol)
+        if first is not None and not is_all and trade_id_of(kept[0]) > first:
             question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
             page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
             older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
             return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
-        trades = self._reads.state.recent_trades(symbol, first, query["limit"])
+        trades = recent_trades(state, symbol, first, query["limit"])
         return Answer(
             Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
         )
@@ -123,12 +132,7 @@ class MarketHandlers(Handlers):
     async def list_instruments(self, _: Request, query: Query) -> Answer:
         """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
         log_index = await settle_read(self._desk, query)
-        exchange, now, wants_all = self._reads.state.exchange, self._reads.log_time_now, query["all"] in TRUE
-        listed = [
-            listing_writer(exchange, symbol, now)
-            for symbol, book in exchange.books.items()
-            if wants_all or not _is_over(book)
-        ]
+        listed = listings_of(self._reads.state, self._reads.log_time_now, wants_all=query["all"] in TRUE)
         return Answer(Items(listed, lambda write: write()), log_index)
 
     @read_endpoint("/v1/attention", list[Need], tag=_TAG)
@@ -138,10 +142,7 @@ class MarketHandlers(Handlers):
 
         async def read() -> Answer:
             state, now = self._reads.state, self._reads.log_time_now
-            exchange, log_index = state.exchange, state.index
-            listed = [
-                listing_writer(exchange, name, now) for name, book in exchange.books.items() if not _is_over(book)
-            ]
+            listed, log_index = listings_of(state, now, wants_all=False), state.index
             needs: list[dict[str, str]] = []
             for count, write in enumerate(listed, 1):
                 needs += needs_of(write(), now)
@@ -149,7 +150,7 @@ class MarketHandlers(Handlers):
                     await self._desk.slices.turn()
             return Answer(Items(needs, lambda need: need), log_index)
 
-        return Reading(len(self._reads.state.exchange.books), read)
+        return Reading(len(instruments_of(self._reads.state)), read)
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
@@ -166,7 +167,7 @@ class MarketHandlers(Handlers):
         """
         symbol, interval = query["symbol"], query["interval"]
         log_index = await settle_read(self._desk, query)
-        instrument = self._reads.state.exchange.instruments[symbol]
+        instrument = instruments_of(self._reads.state)[symbol]
         question = FindCandles(symbol, interval, query["limit"], query["to_time"])
         found = await self._reads.history.ask(question, Candles, timeout_s=query["wait_s"])
         return Answer(
@@ -181,23 +182,22 @@ class MarketHandlers(Handlers):
         """
         await settle_read(self._desk, query)
         days = await self._days()
-        exchange, feed, log_index = self._reads.state.exchange, self._reads.feed, self._reads.state.index
+        state = self._reads.state
+        progress = progress_of(state)
         document: Json = {
-            "log_index": log_index,
-            "timestamp": exchange.time,
-            "submissions_executed": sum(exchange.watermarks.values()),
-            "orders_accepted": exchange.registry.last_order_id,
-            "trades_executed": exchange.journal.last_trade_id,
-            "tickers": [_ticker(feed, symbol, days) for symbol in feed],
+            "log_index": state.index,
+            "timestamp": progress.time,
+            "submissions_executed": progress.submissions,
+            "orders_accepted": progress.last_order_id,
+            "trades_executed": progress.last_trade_id,
+            "tickers": [_ticker(state, instrument, days) for instrument in instruments_of(state).values()],
         }
-        return Answer(document, log_index)
+        return Answer(document, state.index)
 
     async def _days(self) -> Days:
-        exchange = self._reads.state.exchange
+        question = FindDays(tuple(instruments_of(self._reads.state)), progress_of(self._reads.state).time)
         try:
-            return await self._reads.history.ask(
-                FindDays(tuple(exchange.books), exchange.time), Days, timeout_s=DAYS_TIMEOUT_S
-            )
+            return await self._reads.history.ask(question, Days, timeout_s=DAYS_TIMEOUT_S)
         except NotReadyError:
             return Days({})
 
@@ -206,55 +206,35 @@ def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Copy:
     """The answer to GET /v1/book, from a state that has the symbol."""
     symbol, level = query["symbol"], query["level"]
     depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
-    book = state().exchange.books[symbol]
-    size = sum(min(depth, len(side.levels) if level == 2 else side.order_count) for side in (book.bids, book.asks))
+    ticker = ticker_of(state(), symbol)
+    size = sum(min(depth, count) for count in (ticker.level_counts if level == 2 else ticker.order_counts))
     return Copy(size, lambda: state().index, lambda: _book(state(), symbol, level, depth))
 
 
 def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Json:
-    book = state.exchange.books[symbol]
-    instrument = book.instrument
-    bids, asks = state.exchange.depth(symbol, depth if level == 2 else 0)
-    document = book_to_json(symbol, state.index, bids, asks, instrument, book.status, book.indication)
+    instrument, status = instruments_of(state)[symbol], status_of(state, symbol)
+    bids, asks = depth_of(state, symbol, depth if level == 2 else 0)
+    document = book_to_json(symbol, state.index, bids, asks, instrument, status, indication_of(state, symbol))
     if level == 3:
-        document["bids"] = _resting(book.bids, depth, instrument)
-        document["asks"] = _resting(book.asks, depth, instrument)
+        for name, orders in zip(("bids", "asks"), shown_orders_of(state, symbol, depth), strict=True):
+            document[name] = Items(orders, lambda order: level3_order_to_json(order, instrument))
     return document
 
 
-def _is_over(book: OrderBook) -> bool:
-    contract = book.listing.contract
-    return book.status is TradingStatus.ENDED and (contract is None or not contract.holders)
-
-
-def _resting(side: BookSide, count: int, instrument: Instrument) -> Items:
-    """The first `count` orders as the market may see them: without accounts and hidden quantities."""
-    orders = (
-        (order.order_id, level.price, order.leaves_quantity - order.hidden_quantity)
-        for level in side.best_levels()
-        for order in level
-    )
-    return Items(list(islice(orders, count)), lambda order: level3_order_to_json(order, instrument))
-
-
-def _ticker(feed: Feed, symbol: str, days: Days) -> Json:
-    book = feed.exchange.books[symbol]
-    prices, quantities = book.instrument.price_decimals, book.instrument.quantity_decimals
-    json: Json = {"symbol": symbol, "status": book.status.label, "sequence": book.sequence}
-    for name, level in (("best_bid", book.bids.best), ("best_ask", book.asks.best)):
+def _ticker(state: State, instrument: Instrument, days: Days) -> Json:
+    symbol, prices, quantities = instrument.symbol, instrument.price_decimals, instrument.quantity_decimals
+    sequence, (bid, ask), (bid_levels, ask_levels), order_counts = ticker_of(state, symbol)
+    json: Json = {"symbol": symbol, "status": status_of(state, symbol).label, "sequence": sequence}
+    for name, level in (("best_bid", bid), ("best_ask", ask)):
         if level is not None:
-            json[name] = [price_text(level.price, book.instrument), decimal_text(level.quantity, quantities)]
-    if book.last_price is not None:
-        json["last_price"] = price_text(book.last_price, book.instrument)
-    json |= {
-        "bid_levels": len(book.bids.levels),
-        "ask_levels": len(book.asks.levels),
-        "resting_orders": feed.resting_order_count(symbol),
-    }
+            json[name] = [price_text(level[0], instrument), decimal_text(level[1], quantities)]
+    if (last_price := last_price_of(state, symbol)) is not None:
+        json["last_price"] = price_text(last_price, instrument)
+    json |= {"bid_levels": bid_levels, "ask_levels": ask_levels, "resting_orders": sum(order_counts)}
     for name, candle in zip(("day", "last_24_hours"), days.days.get(symbol, ()), strict=False):
         if candle is not None:
             json[name] = {
-                **candle_to_json(candle, book.instrument),
-                "notional": decimal_text(candle.notional + book.instrument.floor * candle.volume, prices + quantities),
+                **candle_to_json(candle, instrument),
+                "notional": decimal_text(candle.notional + instrument.floor * candle.volume, prices + quantities),
             }
     return json

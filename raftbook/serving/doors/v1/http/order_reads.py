@@ -10,17 +10,19 @@ from msgspec import Raw, msgpack
 from starlette.requests import Request
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import NotHeldError, ProblemError
 from raftbook.formats.json import Json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import order_text
+from raftbook.queries import State
+from raftbook.queries.order_search import Conditions, found_orders, search_size
+from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
+from raftbook.queries.venue import instruments_of
 from raftbook.records.history.items import ended_order_of
 from raftbook.records.history.questions import Answer as Found
 from raftbook.serving.desk.disclosure import is_own
-from raftbook.serving.desk.order_search import Conditions, found_orders, search_size
-from raftbook.serving.desk.order_warnings import warning_of_orders
+from raftbook.serving.desk.report_warnings import warning_of_list
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
@@ -124,9 +126,7 @@ class OrderReadHandlers(Handlers):
         writer = self._desk.writer(caller)
 
         def write(report: Report) -> Json | Raw:
-            execution, warning = report.execution, None
-            if execution is not None and execution.is_about_list:
-                warning = warning_of_orders(self._reads.state.exchange, execution)
+            warning = warning_of_list(self._reads, report.execution)
             return writer.document(report) if warning is None else {**writer.json(report), "warning": warning}
 
         document = Items(reports, write) if "count" in query else write(reports[0])
@@ -160,13 +160,14 @@ class OrderReadHandlers(Handlers):
 
         def begin() -> Iterator[bytes]:
             nonlocal log_index
-            log_index, exchange = self._reads.state.index, self._reads.state.exchange
-            return (_listed(order, exchange) for order in islice(found_orders(exchange, conditions), limit + 1))
+            state = self._reads.state
+            log_index = state.index
+            return (_listed(order, state) for order in islice(found_orders(state, conditions), limit + 1))
 
-        size = search_size(self._reads.state.exchange, conditions, limit + 1)
+        size = search_size(self._reads.state, conditions, limit + 1)
         page = await self._desk.slices.values(caller_of(request.scope).name, size, begin)
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
-        instruments = self._reads.state.exchange.instruments
+        instruments = instruments_of(self._reads.state)
         listed = Items(range(min(limit, len(page))), lambda at: _text(*_unlisted(page[at]), instruments))
         return Answer(listed, log_index, headers=headers)
 
@@ -183,7 +184,7 @@ class OrderReadHandlers(Handlers):
 
     def _ended_text(self, answer: Found) -> Raw:
         ended = ended_order_of(answer.item)
-        order = order_text(bytes(ended.order), self._reads.state.exchange.instruments)
+        order = order_text(bytes(ended.order), instruments_of(self._reads.state))
         accepted = b',"accepted_at":%d' % answer.note if answer.note else b""
         reason = b',"reason":"%s"' % ended.reason.encode() if ended.reason else b""
         return Raw(b'%s%s,"ended_at":%d%s}' % (order[:-1], accepted, ended.timestamp, reason))
@@ -197,12 +198,11 @@ class OrderReadHandlers(Handlers):
         if account is not None:
             caller.check_account(account)
         log_index = await settle_read(self._desk, query)
-        exchange = self._reads.state.exchange
-        order = exchange.order(name) if isinstance(name, int) else exchange.order_by_client_id(str(account), name)
-        # Do not reveal that an order of another account exists.
-        if order is None or not caller.is_for(order.account) or (account is not None and order.account != account):
-            raise _unknown_order(exchange, account, name)
-        return Answer(_text(*_unlisted(_listed(order, exchange)), exchange.instruments), log_index)
+        state = self._reads.state
+        order = remembered_order(state, name, account)
+        if order is None or not caller.is_for(order.account):  # Do not reveal that another account has such an order.
+            raise _unknown_order(state, account, name)
+        return Answer(_text(*_unlisted(_listed(order, state)), instruments_of(state)), log_index)
 
 
 def is_about_ended(query: Query) -> bool:
@@ -210,19 +210,18 @@ def is_about_ended(query: Query) -> bool:
     return query["status"] == "closed" or any(name in query for name in ("sort", "cursor", "from_time", "to_time"))
 
 
-def _unknown_order(exchange: Exchange, account: str | None, name: int | str) -> ProblemError:
+def _unknown_order(state: State, account: str | None, name: int | str) -> ProblemError:
     """A 404 problem. It names similar client order ids of the account's latest open orders. O(1)."""
-    known = exchange.registry.accounts.get(str(account)) if isinstance(name, str) else None
-    latest = islice(reversed(known.open_orders), MOST_COMPARED) if known else ()
-    near = nearest(str(name), [client_order_id.decode() for client_order_id in latest])
+    latest = latest_client_order_ids(state, str(account), MOST_COMPARED) if isinstance(name, str) else []
+    near = nearest(str(name), latest)
     of_account = "" if account is None else f" of account {account}"
     detail = f"there is no order {name}{of_account}; GET /v1/orders lists the open orders"
     return ProblemError(404, "unknown_order", detail, members={"near": near})
 
 
-def _listed(order: OrderState, exchange: Exchange) -> bytes:
+def _listed(order: OrderState, state: State) -> bytes:
     """The order with its trigger price, which may have moved when the answer is written."""
-    return msgpack.encode((encode_plain(order), exchange.trigger_price(order.order_id)))
+    return msgpack.encode((encode_plain(order), trigger_price_of(state, order.order_id)))
 
 
 _unlisted: Final = msgpack.Decoder(tuple[bytes, int | None]).decode

@@ -8,10 +8,10 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.engine.nodes import keys_of_voters, voters_version
 from raftbook.errors import NotEnabledError, NotReadyError
 from raftbook.notary.notes import Verifier
 from raftbook.notary.voters import Voters
+from raftbook.queries.venue import feature_level_of, voters_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, read_endpoint
@@ -51,18 +51,19 @@ class SigningHandlers(Handlers):
         return Response(self._service.signer.sign(text).format(), media_type=TEXT, headers=headers)
 
     def _voters(self) -> Voters:
-        exchange, cluster_id = self._reads.state.exchange, self._service.cluster_id
-        if exchange.feature_level < SIGNING_LEVEL and exchange.watermarks and self._reads.stale_since is None:
+        state, cluster_id = self._reads.state, self._service.cluster_id
+        level = feature_level_of(state)
+        if level < SIGNING_LEVEL and state.watermarks and self._reads.stale_since is None:
             raise NotEnabledError(
-                f"the cluster has feature level {exchange.feature_level}, but signatures need {SIGNING_LEVEL}; when "
+                f"the cluster has feature level {level}, but signatures need {SIGNING_LEVEL}; when "
                 "all nodes run this release, its operator raises the level with `raftbook cluster upgrade`"
             )
-        keys = keys_of_voters(exchange.nodes.values())
-        if exchange.feature_level < SIGNING_LEVEL or cluster_id is None or not keys:
+        version, keys = voters_of(state)
+        if level < SIGNING_LEVEL or cluster_id is None or not keys:
             raise NotReadyError("this node does not know the voters of its cluster yet; try again, or use another node")
         verifiers = tuple(Verifier.of_node(name, key) for name, key in keys.items() if key is not None)
         keyless = tuple(name for name, key in keys.items() if key is None)
-        return Voters(cluster_id, voters_version(exchange.nodes.values()), verifiers, keyless)
+        return Voters(cluster_id, version, verifiers, keyless)
 
 
 class VoterHandlers(SigningHandlers):

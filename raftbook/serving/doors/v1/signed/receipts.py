@@ -11,13 +11,13 @@ from starlette.responses import Response
 from raftbook.errors import NotHeldError, NotReadyError, ProblemError
 from raftbook.formats.json.numbers import number_text
 from raftbook.notary.receipts import balance_text, fill_text
+from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
-from raftbook.records.history.ledger import Holdings
 from raftbook.records.history.questions import Balances, Find, FindBalances, FindExtent, Page
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
-from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document
+from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document, holdings_of
 from raftbook.serving.doors.v1.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.serving.server.formats.problems import malformed
@@ -45,7 +45,7 @@ class ReceiptHandlers(SigningHandlers):
         """The receipt of an account's fill, signed by this node. It counts with the signatures of a majority."""
         account, trade_id, wait_s = _account_of(request, query), query["trade_id"], query["wait_s"]
         voters = await self.settle(query)
-        if trade_id > self._reads.state.exchange.journal.last_trade_id:
+        if trade_id > progress_of(self._reads.state).last_trade_id:
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
         # Asked first: a gap that is filled between the two questions must still count.
         extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
@@ -55,7 +55,7 @@ class ReceiptHandlers(SigningHandlers):
         if found and extent.lacks(place_of(found[0].item).log_index):
             raise NotHeldError(_LACKING)  # It may have the trade, but not what became of the order.
         fills = [fill_document(one, self._reads) for one in found]
-        if not fills and page.complete_from and trade_id <= self._reads.state.exchange.journal.last_trade_id:
+        if not fills and page.complete_from and trade_id <= progress_of(self._reads.state).last_trade_id:
             raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
         if not fills:
             raise ProblemError(404, "unknown_fill", f"{account} has no fill in trade {trade_id}; check its fills")
@@ -74,8 +74,7 @@ class ReceiptHandlers(SigningHandlers):
         if before > self._reads.log_time_now + AHEAD_NS:
             malformed("before", "is in the future; a voter signs only what has happened")
         await self._wait_for_log_time(before, wait_s)
-        index, exchange = self._reads.state.index, self._reads.state.exchange
-        now = Holdings(index, exchange.balances(account), exchange.instruments, exchange.assets)
+        now = holdings_of(self._reads, account)
         found = await self._reads.history.ask(FindBalances(account, before, now), Balances, timeout_s=wait_s)
         if found.balances is None:
             raise NotHeldError(_LACKING)
@@ -85,11 +84,11 @@ class ReceiptHandlers(SigningHandlers):
     async def _wait_for_log_time(self, time: int, wait_s: float) -> None:
         """Returns when no later entry can have an earlier time. On an idle venue, it puts an entry through the log."""
         for _ in range(_ATTEMPTS):
-            if self._reads.state.exchange.time >= time:
+            if progress_of(self._reads.state).time >= time:
                 return
             await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
-            if self._reads.state.exchange.time < time:
+            if progress_of(self._reads.state).time < time:
                 await asyncio.sleep(_PAUSE_S)  # The leader's clock is a little behind that of this node.
-        if self._reads.state.exchange.time < time:
+        if progress_of(self._reads.state).time < time:
             raise NotReadyError("log time has not reached that time yet; try again in a moment")

@@ -11,13 +11,13 @@ from starlette.responses import Response
 
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
 from raftbook.notary.checkpoints import checkpoint_text, digest_text
+from raftbook.queries.markets import public_books, public_books_size
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
 from raftbook.serving.doors.v1.http.endpoint import Answer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
-from raftbook.tape.records import encode_books, size_of_books
 
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
@@ -55,7 +55,7 @@ class TapeHandlers(SigningHandlers):
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
         if query["books"] in TRUE:
-            work += size_of_books(state.exchange)
+            work += public_books_size(state)
         cluster_id, log_index = voters.cluster_id, 0
 
         def begin() -> Iterator[bytes]:
@@ -87,7 +87,7 @@ class TapeHandlers(SigningHandlers):
             if first is not None:
                 extensions.update(hashes_from=first, hashes=digest_text(_hashes(blocks, first, size)))
             if query["books"] in TRUE:
-                extensions.update(log_index=state.index, books=digest_text(blocks.place + encode_books(state.exchange)))
+                extensions.update(log_index=state.index, books=digest_text(blocks.place + public_books(state)))
             yield checkpoint_text(cluster_id, size, tree.root, **extensions).encode()
 
         return write()

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Sequence
-from itertools import chain, takewhile
+from collections import Counter
+from itertools import chain
 from typing import Final
 
 from msgspec import Raw
 from starlette.requests import Request
 
-from raftbook.engine.contracts import position_record, positions_in, price_of_positions
-from raftbook.engine.exchange import Exchange
-from raftbook.engine.instrument.contract import Contract, Position
 from raftbook.errors import NotReadyError
-from raftbook.formats.json import Json, decimal_text, record_to_json
 from raftbook.formats.json import answers as documents
+from raftbook.formats.json import decimal_text, record_to_json
 from raftbook.formats.json.report_text import record_text
+from raftbook.queries.accounts import (
+    account_of,
+    active_accounts,
+    amounts_of,
+    balances_of,
+    key_ids_by_account,
+    mentioned_accounts,
+    money_totals,
+)
+from raftbook.queries.contracts import Positions
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.questions import Fees, FindFees
 from raftbook.serving.desk.report_warnings import KnownAccounts
@@ -25,17 +32,10 @@ from raftbook.serving.doors.v1.http.accounts import of_all_accounts
 from raftbook.serving.doors.v1.http.answers import AccountSummary, AssetTotals
 from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, SYMBOL, Query, integer_parameter, settle_read
-from raftbook.serving.doors.v1.venue.pages import (
-    CURSOR,
-    NEXT_PAGE,
-    SLICE_NAMES,
-    first_names,
-    name_of_position,
-    next_page,
-)
+from raftbook.serving.doors.v1.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_names, next_page
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
-from raftbook.vocabulary.records import BalanceRecord, PositionRecord
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, fine_units
+from raftbook.vocabulary.records import AccountRecord, BalanceRecord, PositionRecord
+from raftbook.vocabulary.types import Role, fine_units
 
 _TAG: Final = "Accounts"
 _POSITIONS: Final = integer_parameter(
@@ -67,21 +67,19 @@ class HoldingHandlers(Handlers):
         await settle_read(self._desk, query)
 
         async def read() -> Answer:
-            state = self._reads.state
-            books, contracts = state.exchange.books, _contracts(state.exchange, query["symbol"])
-            names = await _names_of_positions(contracts, accounts, query["cursor"], limit + 1, self._desk.slices.turn)
-            # The records are written later, when these numbers may have changed.
-            prices = {symbol: price_of_positions(books[symbol]) for symbol in contracts}
-            figures = []
-            for name in names[:limit]:
-                account, _, symbol = name.partition(",")
-                if (position := contracts[symbol].positions.get(account)) is not None:  # It may have been paid.
-                    figures.append((books[symbol], account, position.quantity, position.paid, prices[symbol]))
-            listed = Items(figures, lambda one: _text(position_record(*one)))
+            state, cursor = self._reads.state, query["cursor"] or ""
+            positions = Positions(state, query["symbol"])
+            if accounts is None:
+                names = await first_names(positions.all_names(), cursor, limit + 1, self._desk.slices.turn)
+                names += positions.new_names()
+            else:
+                names = positions.names_of(accounts)
+            names = sorted(name for name in names if name >= cursor)
+            figures, record_of = positions.copy(names[:limit])
+            listed = Items(figures, lambda one: _text(record_of(one)))
             return Answer(listed, state.index, headers=next_page(names, limit))
 
-        contracts = _contracts(self._reads.state.exchange, query["symbol"]).values()
-        return Reading(sum(len(one.holders if accounts is None else accounts) for one in contracts), read)
+        return Reading(Positions(self._reads.state, query["symbol"]).size(accounts), read)
 
     @read_endpoint(
         "/v1/accounts", list[AccountSummary], query=(_ACCOUNTS, CURSOR), tag=_TAG, headers=NEXT_PAGE, role=Role.ADMIN
@@ -95,18 +93,21 @@ class HoldingHandlers(Handlers):
 
         async def read() -> Answer:
             state, limit, turn = self._reads.state, query["limit"], self._desk.slices.turn
-            exchange, log_index = state.exchange, state.index
-            registry, key_ids = exchange.registry, _key_ids(exchange)
-            seen = [*registry.accounts, *registry.closed.by_account, *exchange.funds.transfers, *exchange.accounts]
-            names = await first_names(chain(seen, key_ids), query["cursor"], limit + 1, turn)
-            known = KnownAccounts(exchange, caller_of(request.scope))
-            books = [exchange.books[symbol] for symbol in sorted(_contracts(exchange, None))]
+            log_index, key_ids = state.index, key_ids_by_account(state)
+            names = await first_names(chain(mentioned_accounts(state), key_ids), query["cursor"], limit + 1, turn)
+            known, contracts = KnownAccounts(state, caller_of(request.scope)), Positions(state, None)
             rows, work = [], 0
             for name in names[:limit]:
-                positions = [_text(position) for book in books for position in positions_in(book, name)]
-                if positions or name in exchange.accounts or name in known:
-                    rows.append({**_summary(exchange, name), "key_ids": key_ids.get(name, []), "positions": positions})
-                work += len(books) + _COST_OF_RECORD * (2 + len(positions))
+                record, positions = account_of(state, name), contracts.of(name)
+                if positions or name in known or record != AccountRecord(name):
+                    summary = {
+                        "open_orders": self._reads.feed.open_order_count(name),
+                        "balances": [*map(_text, balances_of(state, name))],
+                        "key_ids": key_ids.get(name, []),
+                        "positions": [*map(_text, positions)],
+                    }
+                    rows.append(record_to_json(record) | summary)
+                work += len(contracts.symbols) + _COST_OF_RECORD * (2 + len(positions))
                 if work >= SLICE_NAMES:
                     work = 0
                     await turn()
@@ -122,25 +123,24 @@ class HoldingHandlers(Handlers):
 
         async def read() -> Answer:
             turn = self._desk.slices.turn
-            log_index, amounts = await of_all_accounts(lambda: self._reads.feed, _amounts, turn)
-            exchange = self._reads.state.exchange
-            assets, totals = list(exchange.assets.values()), _totals(exchange)
+            log_index, amounts = await of_all_accounts(lambda: self._reads.feed, amounts_of, turn)
+            assets, totals = list(assets_of(self._reads.state).values()), money_totals(self._reads.state)
             for count, of_account in enumerate(amounts.values(), 1):
                 for asset, amount in of_account:
-                    totals["balances"][asset] += amount
+                    totals.balances[asset] += amount
                 if count % SLICE_NAMES == 0:
                     await turn()
             rows = [
                 {
                     "asset": asset,
-                    **{name: decimal_text(total[asset], decimals) for name, total in totals.items()},
+                    **{name: decimal_text(total[asset], decimals) for name, total in totals._asdict().items()},
                     "fees_earned": None if earned is None else decimal_text(earned[asset], decimals),
                 }
                 for asset, decimals in assets
             ]
             return Answer(rows, log_index)
 
-        return Reading(len(self._reads.state.exchange.registry.accounts), read)
+        return Reading(len(active_accounts(self._reads.state)), read)
 
     async def _fees_earned(self) -> Counter[str] | None:
         """In the units of each asset. None if the history cannot tell."""
@@ -150,86 +150,10 @@ class HoldingHandlers(Handlers):
             return None
         if found.row is None:
             return None
-        exchange, sums = self._reads.state.exchange, Sums()
+        assets, sums = assets_of(self._reads.state), Sums()
         sums.add_row(COLLECTED, found.row)
-        fees = sums.fees(exchange.instruments, exchange.assets)
-        return Counter({asset: fees[asset] // fine_units(1, decimals) for asset, decimals in exchange.assets.values()})
-
-
-def _contracts(exchange: Exchange, symbol: str | None) -> dict[str, Contract]:
-    """Those that have holders, by symbol."""
-    books = exchange.books.values() if symbol is None else [exchange.books[symbol]]
-    return {book.symbol: one for book in books if (one := book.listing.contract) is not None and one.holders}
-
-
-async def _names_of_positions(
-    contracts: dict[str, Contract],
-    accounts: Sequence[str] | None,
-    cursor: str | None,
-    count: int,
-    turn: Callable[[], Awaitable[None]],
-) -> list[str]:
-    """The first names from `cursor` on. They include the positions that were opened while this waited for `turn`."""
-    if accounts is None:
-        holders = {symbol: list(contract.holders) for symbol, contract in contracts.items()}
-        names = (name_of_position(one.account, symbol) for symbol, listed in holders.items() for one in listed)
-        first = await first_names(names, cursor, count, turn)
-        found = {symbol: _after(listed[-1], contracts[symbol]) for symbol, listed in holders.items()}
-    else:
-        first = []
-        found = {
-            symbol: [one for account in accounts if (one := contract.positions.get(account)) and one.has_traded]
-            for symbol, contract in contracts.items()
-        }
-    more = (name_of_position(one.account, symbol) for symbol, listed in found.items() for one in listed)
-    return sorted([*first, *(name for name in more if name >= (cursor or ""))])[:count]
-
-
-def _after(last: Position, contract: Contract) -> list[Position]:
-    """The holders that have come after this one."""
-    return list(takewhile(lambda holder: holder is not last, reversed(contract.holders)))
-
-
-def _key_ids(exchange: Exchange) -> dict[str, list[str]]:
-    """For each account that a key names: the ids of those that are not revoked."""
-    found: dict[str, list[str]] = defaultdict(list)
-    for key in exchange.api_keys.records.values():
-        for account in key.accounts:
-            found[account] += [key.key_id] if key.revoked_at is None else []
-    found.pop(ALL_ACCOUNTS, None)
-    return found
-
-
-def _summary(exchange: Exchange, name: str) -> Json:
-    account = exchange.registry.accounts.get(name)
-    return {
-        **record_to_json(exchange.account_record(name)),
-        "open_orders": 0 if account is None else len(account.open_orders),
-        "balances": [_text(balance) for balance in exchange.balances(name)],
-    }
-
-
-def _amounts(exchange: Exchange, name: str) -> list[tuple[str, int]]:
-    account = exchange.registry.accounts.get(name)
-    return [] if account is None else [(asset, balance.amount) for asset, balance in account.balances.items()]
-
-
-def _totals(exchange: Exchange) -> dict[str, Counter[str]]:
-    """The fields of AssetTotals, each by asset. The `balances` are still to be added up. O(instruments)."""
-    collateral: Counter[str] = Counter()
-    fees: Counter[str] = Counter()
-    for book in exchange.books.values():
-        if (settlement := book.listing.settlement) is not None and settlement.contract is not None:
-            collateral[settlement.quote_asset] += settlement.contract.collateral
-    for account in {instrument.fee_account for instrument in exchange.instruments.values()}:
-        fees.update(dict(_amounts(exchange, account or "")))
-    return {
-        "net_deposits": Counter(exchange.funds.came_in),
-        "balances": Counter(),
-        "collateral": collateral,
-        "credit_limits": Counter(exchange.funds.credit),
-        "fee_balances": fees,
-    }
+        fees = sums.fees(instruments_of(self._reads.state), assets)
+        return Counter({asset: fees[asset] // fine_units(1, decimals) for asset, decimals in assets.values()})
 
 
 def _text(record: BalanceRecord | PositionRecord) -> Raw:

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from raftbook.queries.contracts import name_of_position
 from raftbook.serving.doors.v1.http.history import CURSOR_HEADER
 from raftbook.serving.doors.v1.reading.query import Parameter
 from raftbook.vocabulary.fields import pattern_of
@@ -20,11 +21,6 @@ CURSOR: Final = Parameter(
     {"type": "string", "pattern": pattern_of(f"{IDENTIFIER_PATTERN.pattern}(?:,{SYMBOL_PATTERN.pattern})?")},
     f"The {CURSOR_HEADER} of the last answer.",
 )
-
-
-def name_of_position(account: str, symbol: str) -> str:
-    """A comma sorts before all characters of an account, so these names sort by account and symbol."""
-    return f"{account},{symbol}"
 
 
 async def first_names(

@@ -131,7 +131,7 @@ async def test_open_orders_have_no_end_to_sort_by(http):
 
 
 async def test_trades_that_the_exchange_has_forgotten(http, monkeypatch):
-    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.TRADES_KEPT", 3)
+    monkeypatch.setattr("raftbook.queries.markets.TRADES_KEPT", 3)
     for number in range(8):
         await trade(http, number, quantity="1")
     older = await http.get("/v1/trades/ACME", params={"from_trade_id": 2, "limit": 4})

@@ -12,7 +12,6 @@ from raftbook.basics.near_names import MOST_COMPARED, nearest
 from raftbook.cluster.member.member import READY_LAG_ENTRIES, REPORT_S
 from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S
 from raftbook.serving.process.node_app import NodeApp
-from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import Tick
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
@@ -328,7 +327,7 @@ async def test_a_fault_of_the_program_is_a_500_that_shows_nothing_of_the_inside(
     def broken(*_):
         raise RuntimeError("secret of the house")
 
-    monkeypatch.setattr(StateMachine, "recent_trades", broken)
+    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.recent_trades", broken)
 
     response = await http.get("/v1/trades/ACME")
 

@@ -1,4 +1,4 @@
-"""Finds orders among very many, all at one log index. It follows the rule for large reads (slices.py)."""
+"""Finds orders among very many, all at one log index. These reads can be large (see slices.py)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftbook.engine.exchange import Exchange
+from raftbook.queries import State
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus, Side
 
@@ -16,18 +16,18 @@ GLANCES_A_COPY: Final = 10
 
 
 class Conditions(NamedTuple):
-    """`accounts` and the others that are None allow every order."""
+    """What an order must be to be found. A condition that is None allows every order."""
 
     accounts: Collection[str] | None
-    symbol: str | None
-    side: Side | None
-    statuses: Collection[OrderStatus]
-    from_order_id: int
+    symbol: str | None = None
+    side: Side | None = None
+    statuses: Collection[OrderStatus] = LIVE_STATUSES
+    from_order_id: int = 0
 
 
-def search_size(exchange: Exchange, conditions: Conditions, most: int) -> int:
+def search_size(state: State, conditions: Conditions, most: int) -> int:
     """The size of a read that takes the first `most` of `found_orders`. O(accounts named)."""
-    registry, names = exchange.registry, conditions.accounts
+    registry, names = state.exchange.registry, conditions.accounts
     wants_closed = not {*conditions.statuses} <= {*LIVE_STATUSES}
     if names is None:
         known = len(registry.orders)
@@ -38,8 +38,22 @@ def search_size(exchange: Exchange, conditions: Conditions, most: int) -> int:
     return known if wants_closed else max(min(known, most), known // GLANCES_A_COPY)
 
 
-def found_orders(exchange: Exchange, conditions: Conditions) -> Iterator[OrderState]:
+def found_orders(state: State, conditions: Conditions) -> Iterator[OrderState]:
     """The orders that meet the conditions, by order id. It does nothing until the first one is asked for."""
-    accounts = conditions.accounts
+    exchange, accounts = state.exchange, conditions.accounts
     names: Collection[str | None] = (None,) if accounts is None else accounts
     yield from merge(*(exchange.iterate_orders(name, *conditions[1:]) for name in names), key=attrgetter("order_id"))
+
+
+def latest_list_id(state: State, account: str, client_list_id: str | None, symbol: str | None) -> int:
+    """The id of the account's latest live list with this name, or 0. It glances at each live order of the account."""
+    known = state.exchange.registry.accounts.get(account)
+    for order in reversed(known.open_orders.values()) if known else ():
+        if (
+            order.order_list is not None
+            and order.tail is not None
+            and client_list_id == order.tail.fields["client_list_id"]
+            and symbol in (None, order.symbol)
+        ):
+            return order.order_list.list_id
+    return 0

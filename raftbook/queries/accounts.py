@@ -1,0 +1,84 @@
+"""Questions about accounts and their money. An account needs no registration, so every name has an answer."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection
+from typing import NamedTuple
+
+from raftbook.queries import State
+from raftbook.vocabulary.records import AccountRecord, BalanceRecord
+from raftbook.vocabulary.types import ALL_ACCOUNTS
+
+FeeRates = tuple[int, int]
+"""What a maker and a taker pay, in ten-thousandths of a percent."""
+
+
+def account_of(state: State, account: str) -> AccountRecord:
+    """The status of an account, and when its orders will be canceled."""
+    return state.exchange.account_record(account)
+
+
+def balances_of(state: State, account: str, asset: str | None = None) -> list[BalanceRecord]:
+    """The balances that are not zero or have a credit limit, sorted by asset."""
+    return state.exchange.balances(account, asset)
+
+
+def amounts_of(state: State, account: str) -> list[tuple[str, int]]:
+    """How many units the account has of each asset. This is faster than `balances_of`."""
+    known = state.exchange.registry.accounts.get(account)
+    return [] if known is None else [(asset, balance.amount) for asset, balance in known.balances.items()]
+
+
+def fees_of(state: State, account: str, symbol: str) -> FeeRates | None:
+    """What a new order of the account pays. None if the instrument has no assets."""
+    if (settlement := state.exchange.books[symbol].listing.settlement) is None:
+        return None
+    fees = settlement.fees_of(account)
+    return fees.maker, fees.taker
+
+
+def active_accounts(state: State) -> Collection[str]:
+    """All accounts with money or live orders, and some idle ones. This is not a copy."""
+    return state.exchange.registry.accounts.keys()
+
+
+def mentioned_accounts(state: State) -> list[str]:
+    """All accounts with money, a remembered order or transfer, or a status. A name may come several times."""
+    exchange = state.exchange
+    registry = exchange.registry
+    return [*registry.accounts, *registry.closed.by_account, *exchange.funds.transfers, *exchange.accounts]
+
+
+def key_ids_by_account(state: State) -> dict[str, list[str]]:
+    """For each account that a key names, the ids of its keys that are not revoked."""
+    found: dict[str, list[str]] = defaultdict(list)
+    for key in state.exchange.api_keys.records.values():
+        for account in key.accounts:
+            found[account] += [key.key_id] if key.revoked_at is None else []
+    found.pop(ALL_ACCOUNTS, None)
+    return found
+
+
+class MoneyTotals(NamedTuple):
+    """Sums in units, by asset."""
+
+    net_deposits: Counter[str]
+    balances: Counter[str]
+    collateral: Counter[str]
+    credit_limits: Counter[str]
+    fee_balances: Counter[str]
+
+
+def money_totals(state: State) -> MoneyTotals:
+    """O(instruments). `balances` is empty: that is a large read, so the caller adds the `amounts_of` each account."""
+    exchange = state.exchange
+    totals = MoneyTotals(
+        Counter(exchange.funds.came_in), Counter(), Counter(), Counter(exchange.funds.credit), Counter()
+    )
+    for book in exchange.books.values():
+        if (settlement := book.listing.settlement) is not None and settlement.contract is not None:
+            totals.collateral[settlement.quote_asset] += settlement.contract.collateral
+    for account in {instrument.fee_account for instrument in exchange.instruments.values()}:
+        totals.fee_balances.update(dict(amounts_of(state, account or "")))
+    return totals

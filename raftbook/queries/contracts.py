@@ -1,0 +1,107 @@
+"""Questions about contracts: who holds positions, and what a settlement would pay."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from raftbook.engine.contracts import position_record, positions_in, price_of_positions, settlement_price
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.contract import Position
+from raftbook.queries import State
+from raftbook.vocabulary.records import PositionRecord
+from raftbook.vocabulary.types import Number, Reason
+
+
+def name_of_position(account: str, symbol: str) -> str:
+    """The name by which positions are sorted. A comma sorts before all characters of an account."""
+    return f"{account},{symbol}"
+
+
+class Positions:
+    """The positions in one contract or in all, for a read that takes turns while the exchange goes on.
+
+    `symbols` are the contracts that have holders when this is made, sorted.
+    """
+
+    def __init__(self, state: State, symbol: str | None) -> None:
+        books = self._books = state.exchange.books
+        named = books.values() if symbol is None else [books[symbol]]
+        self._contracts = {
+            book.symbol: one for book in named if (one := book.listing.contract) is not None and one.holders
+        }
+        self.symbols = sorted(self._contracts)
+        self._holders: dict[str, list[Position]] = {}
+
+    def size(self, accounts: Sequence[str] | None) -> int:
+        """The size of a read of the positions of these accounts, or of all."""
+        return sum(len(one.holders if accounts is None else accounts) for one in self._contracts.values())
+
+    def of(self, account: str) -> list[PositionRecord]:
+        return [position for symbol in self.symbols for position in positions_in(self._books[symbol], account)]
+
+    def names_of(self, accounts: Sequence[str]) -> list[str]:
+        return [
+            name_of_position(account, symbol)
+            for symbol, contract in self._contracts.items()
+            for account in accounts
+            if (position := contract.positions.get(account)) and position.has_traded
+        ]
+
+    def all_names(self) -> Iterator[str]:
+        """The names of the present positions. Entries may be applied while the caller takes them."""
+        self._holders = {symbol: list(contract.holders) for symbol, contract in self._contracts.items()}
+        return (name_of_position(one.account, symbol) for symbol, listed in self._holders.items() for one in listed)
+
+    def new_names(self) -> Iterator[str]:
+        """The names of the positions that were opened since `all_names`."""
+        for symbol, listed in self._holders.items():
+            for holder in reversed(self._contracts[symbol].holders):
+                if holder is listed[-1]:
+                    break
+                yield name_of_position(holder.account, symbol)
+
+    def copy(self, names: Iterable[str]) -> tuple[list[Any], Callable[[Any], PositionRecord]]:
+        """Copies the figures of these positions, which is quick. The function makes the record of each, at any time."""
+        prices = {symbol: price_of_positions(self._books[symbol]) for symbol in self._contracts}
+        figures = []
+        for name in names:
+            account, _, symbol = name.partition(",")
+            if (position := self._contracts[symbol].positions.get(account)) is not None:  # It may have been paid.
+                figures.append((self._books[symbol], account, position.quantity, position.paid, prices[symbol]))
+        return figures, lambda one: position_record(*one)
+
+
+class Payout(NamedTuple):
+    """What the holders of a contract get at a price. `price` counts from the floor, as all prices do."""
+
+    price: int
+    asset: str
+    position_count: int
+    open_interest: Number
+    long_per_unit: Number
+    short_per_unit: Number
+    long_amount: Number
+    short_amount: Number
+
+
+def payout_of(state: State, symbol: str, entered: Number) -> Payout | tuple[Reason, str | None]:
+    """What is still to be paid at this price, or the reason and the detail why it cannot be settled there."""
+    book = state.exchange.books[symbol]
+    price = settlement_price(book, entered)
+    if isinstance(price, Refusal):
+        return price
+    instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
+    assert settlement is not None
+    assert contract is not None
+    to_longs = contract.amount(price, contract.open_interest)
+    return Payout(
+        price,
+        settlement.quote_asset,
+        len(contract.holders),
+        Number(contract.open_interest, instrument.quantity_decimals),
+        Number(price, instrument.price_decimals),
+        Number(contract.width - price, instrument.price_decimals),
+        Number(to_longs, settlement.quote_decimals),
+        Number(contract.collateral - to_longs, settlement.quote_decimals),
+    )

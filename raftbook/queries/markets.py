@@ -1,0 +1,156 @@
+"""Questions about the market of an instrument: its status, its book, its trades and its schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import islice, takewhile
+from typing import NamedTuple
+
+from raftbook.engine.schedules import status_after_halt
+from raftbook.engine.state.event_writer import TRADES_KEPT
+from raftbook.engine.state.order_book import BookSide
+from raftbook.formats.json.views import Json, listing_writer
+from raftbook.queries import State
+from raftbook.tape.records import encode_books, size_of_books
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Indication, Trade
+from raftbook.vocabulary.records import Schedule
+from raftbook.vocabulary.types import TradingStatus
+
+Level = tuple[int, int]
+"""A price, and the quantity that is displayed there."""
+ShownOrder = tuple[int, int, int]
+"""The id, the price and the displayed quantity of a resting order."""
+
+
+def listings_of(state: State, now: int, *, wants_all: bool) -> list[Callable[[], Json]]:
+    """The instruments as they are now, each as a function that writes it later. See `listing_writer`.
+
+    An instrument that has ended is listed only while it has positions, unless the caller wants all.
+    """
+    exchange = state.exchange
+    return [
+        listing_writer(exchange, symbol, now)
+        for symbol, book in exchange.books.items()
+        if wants_all
+        or book.status is not TradingStatus.ENDED
+        or (book.listing.contract is not None and book.listing.contract.holders)
+    ]
+
+
+def status_of(state: State, symbol: str) -> TradingStatus:
+    return state.exchange.books[symbol].status
+
+
+# --- Books ------------------------------------------------------------------------------------------------------------
+
+
+class Ticker(NamedTuple):
+    """A summary of a book. Each pair has the bids first, and then the asks."""
+
+    sequence: int
+    best: tuple[Level | None, Level | None]
+    level_counts: tuple[int, int]
+    order_counts: tuple[int, int]
+
+
+def ticker_of(state: State, symbol: str) -> Ticker:
+    """O(1)."""
+    book = state.exchange.books[symbol]
+    bids, asks = book.bids, book.asks
+    bid, ask = bids.best, asks.best
+    best = None if bid is None else (bid.price, bid.quantity), None if ask is None else (ask.price, ask.quantity)
+    return Ticker(book.sequence, best, (len(bids.levels), len(asks.levels)), (bids.order_count, asks.order_count))
+
+
+def depth_of(state: State, symbol: str, levels: int | None) -> tuple[list[Level], list[Level]]:
+    """The best `levels` bids and asks, or all of them, best first. O(levels returned)."""
+    return state.exchange.depth(symbol, levels)
+
+
+def shown_orders_of(state: State, symbol: str, count: int) -> tuple[list[ShownOrder], list[ShownOrder]]:
+    """The first `count` bids and asks as the market may see them: without accounts and hidden quantities."""
+
+    def first(side: BookSide) -> list[ShownOrder]:
+        orders = islice(side.orders(), count)
+        return [(order.order_id, order.price, order.leaves_quantity - order.hidden_quantity) for order in orders]
+
+    book = state.exchange.books[symbol]
+    return first(book.bids), first(book.asks)
+
+
+def indication_of(state: State, symbol: str) -> Indication:
+    """What the uncross of the instrument's auction would do."""
+    return state.exchange.indication(symbol)
+
+
+def public_books(state: State) -> bytes:
+    """All books, encoded as a mirror of the tape begins with them. `public_books_size` says how large this read is."""
+    return encode_books(state.exchange)
+
+
+def public_books_size(state: State) -> int:
+    return size_of_books(state.exchange)
+
+
+# --- Trades -----------------------------------------------------------------------------------------------------------
+
+
+def last_price_of(state: State, symbol: str) -> int | None:
+    """The price of the last trade. None before the first."""
+    return state.exchange.books[symbol].last_price
+
+
+def kept_trades(state: State, symbol: str) -> tuple[list[bytes], bool]:
+    """The encoded trades that the book keeps, oldest first, and whether the instrument has had no others.
+
+    An unknown symbol has none.
+    """
+    book = state.exchange.books.get(symbol)
+    kept = [] if book is None else book.trades[-TRADES_KEPT:]
+    return kept, len(kept) < TRADES_KEPT
+
+
+def recent_trades(state: State, symbol: str, from_trade_id: int | None = None, limit: int | None = None) -> list[Trade]:
+    """Of the `kept_trades`, the latest `limit`, or the first `limit` from `from_trade_id` on."""
+    kept, _ = kept_trades(state, symbol)
+    if from_trade_id is not None:
+        return [trade for trade in map(decode_trade, kept) if trade.trade_id >= from_trade_id][:limit]
+    return [*map(decode_trade, kept if limit is None else kept[max(0, len(kept) - limit) :])]
+
+
+def trades_known_until(state: State, symbol: str, assumed: int) -> int:
+    """The time before which the instrument gets no more trades, if no command from before `assumed` is still to come.
+
+    A step of a schedule may be overdue. Its trades get its time, however late their entry comes.
+    """
+    known, step = max(state.exchange.time, assumed), state.exchange.timetable.steps.get(symbol)
+    return known if step is None else min(known, step.time)
+
+
+# --- Schedules --------------------------------------------------------------------------------------------------------
+
+
+class Outlook(NamedTuple):
+    """What an instrument will do after `time`, if no command comes.
+
+    Only a halted one has a `resume_status`. `phase` is the status that its schedule asks for, if that has phases.
+    Each step is a time, and the status from then on.
+    """
+
+    time: int
+    resume_status: TradingStatus | None
+    schedule: Schedule | None
+    phase: TradingStatus | None
+    steps: list[tuple[int, TradingStatus]]
+
+
+def outlook_of(state: State, symbol: str, now: int, ahead_ns: int) -> Outlook:
+    exchange = state.exchange
+    book, now = exchange.books[symbol], max(now, exchange.time)
+    resume_status = status_after_halt(book, now) if book.status is TradingStatus.HALTED else None
+    if (calendar := book.calendar) is None:
+        return Outlook(now, resume_status, None, None, [])
+    phase = calendar.phase_at(calendar.reached(now)).status if calendar.has_phases else None
+    steps = takewhile(lambda step: step[0] <= now + ahead_ns, exchange.coming_steps(symbol, now))
+    return Outlook(now, resume_status, calendar.schedule, phase, list(steps))

@@ -1,0 +1,81 @@
+"""Questions about FIX sessions, as an operator sees them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from typing import NamedTuple
+
+from raftbook.engine.sessions.session import Session
+from raftbook.engine.sessions.table import forget_time
+from raftbook.queries import State
+from raftbook.vocabulary.types import SessionAction, SessionType
+
+
+class SessionStatus(NamedTuple):
+    """`sender` is the client's SenderCompID. `node` is the node to which it is connected."""
+
+    session_id: int
+    sender: str
+    account: str
+    session_type: SessionType
+    node: str | None
+    cancel_on_disconnect: bool
+    next_incoming: int
+    next_outgoing: int
+    open_orders: int
+    resendable_reports: int
+    waiting_reports: int
+    has_lost_reports: bool
+    forget_at: int | None
+
+
+def sessions_of(state: State, accounts: Collection[str] | None = None) -> list[SessionStatus]:
+    """The sessions of these accounts, or of all. O(all sessions)."""
+    return [
+        _status(one) for one in state.exchange.sessions.by_id.values() if accounts is None or one.account in accounts
+    ]
+
+
+class SessionCounts(NamedTuple):
+    """How many sessions there are, how many are connected to each node, and how many have lost reports."""
+
+    total: int
+    connected: dict[str, int]
+    with_lost_reports: int
+
+
+def session_counts(state: State) -> SessionCounts:
+    """O(sessions)."""
+    sessions = state.exchange.sessions.by_id.values()
+    connected = Counter(node for session in sessions if (node := _node_of(session)) is not None)
+    with_lost_reports = sum(session.outbox.has_lost_waiting for session in sessions)
+    return SessionCounts(len(sessions), dict(sorted(connected.items())), with_lost_reports)
+
+
+def risks_of(state: State, session_id: int, action: SessionAction) -> tuple[bool, int, int, int]:
+    """Why the action may cost the client reports: its connection, sent reports, waiting reports and open orders."""
+    return state.exchange.sessions.by_id[session_id].risks_of(action)
+
+
+def _status(session: Session) -> SessionStatus:
+    outbox = session.outbox
+    return SessionStatus(
+        session.session_id,
+        session.account if session.suffix is None else f"{session.account}@{session.suffix}",
+        session.account,
+        session.session_type,
+        _node_of(session),
+        session.cancel_on_disconnect,
+        session.next_incoming,
+        outbox.limit if outbox.sends_reports else outbox.mark_number,
+        session.open_orders,
+        outbox.resendable_count,
+        outbox.waiting_count,
+        outbox.has_lost_waiting,
+        forget_time(session),
+    )
+
+
+def _node_of(session: Session) -> str | None:
+    return None if session.connected_at is None else session.connected_at.rpartition(".")[0]

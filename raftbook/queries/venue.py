@@ -1,0 +1,49 @@
+"""Questions about the venue as a whole. It is compiled, since each order of a Binance client asks some of them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftbook.engine.nodes import keys_of_voters, voters_version
+from raftbook.queries import State
+from raftbook.vocabulary.records import AssetRecord, Instrument, KeyRecord
+
+
+class Progress(NamedTuple):
+    """How far the exchange has come. `time` is the log time of its last entry. Ids count from 1, without gaps."""
+
+    time: int
+    submissions: int
+    last_order_id: int
+    last_trade_id: int
+
+
+def progress_of(state: State) -> Progress:
+    exchange = state.exchange
+    submissions = sum(exchange.watermarks.values())
+    return Progress(exchange.time, submissions, exchange.registry.last_order_id, exchange.journal.last_trade_id)
+
+
+def feature_level_of(state: State) -> int:
+    return state.exchange.feature_level
+
+
+def instruments_of(state: State) -> dict[str, Instrument]:
+    """The instruments by symbol, oldest first. This is not a copy, and neither are the assets and the keys."""
+    return state.exchange.instruments
+
+
+def assets_of(state: State) -> dict[str, AssetRecord]:
+    """The assets by name, oldest first."""
+    return state.exchange.assets
+
+
+def api_keys_of(state: State) -> dict[str, KeyRecord]:
+    """The API keys by id, oldest first, including revoked ones."""
+    return state.exchange.api_keys.records
+
+
+def voters_of(state: State) -> tuple[int, dict[str, str | None]]:
+    """The version of the list of voters, and the signing key of each voter that has entered one."""
+    nodes = state.exchange.nodes.values()
+    return voters_version(nodes), keys_of_voters(nodes)
