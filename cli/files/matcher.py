@@ -24,6 +24,7 @@ from raftbook.formats.json import (
 from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.order_files import Line
+from raftbook.formats.order_files.lines import with_checked_assets
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
@@ -91,6 +92,7 @@ class Matcher:
         return book_of(self.exchange, self.exchange.log_index, symbol, depth)
 
     def _answer(self, line: Line) -> list[Json]:
+        line = with_checked_assets(line, ExchangeDecimals(self.exchange))
         if line.text is None:
             raise InvalidCommandError(line.fault)
         fields = fields_from_json(line.text)

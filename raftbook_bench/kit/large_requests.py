@@ -17,7 +17,7 @@ import msgspec
 
 from raftbook.formats.binary import ACCEPTED, INSTRUMENT, MAX_COMMANDS, MAX_WAIT_MS
 from raftbook.formats.binary.requests import encode_request
-from raftbook.serving.doors.fix.protocol.codec import SOH, framed, time_text
+from raftbook.formats.fix.codec import SOH, framed, time_text
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command
 from raftbook_bench.kit.load import BinanceWebSocket, BinaryWebSocket, WebSocket, binary_frames, client_frame

@@ -30,8 +30,8 @@ from raftbook.cluster.offline.node_folder import where_zeros_begin
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.formats.binary import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
 from raftbook.formats.binary.requests import encode_request, messages_of
-from raftbook.serving.doors.fix.protocol.codec import SOH, framed, time_text, written
-from raftbook.serving.doors.fix.protocol.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
+from raftbook.formats.fix.codec import SOH, framed, time_text, written
+from raftbook.formats.fix.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
 from raftbook.serving.server.client_frames import frame_bytes
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command

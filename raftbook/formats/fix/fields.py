@@ -107,7 +107,7 @@ _REASONS: Final = {
 }
 _PATTERNS: Final = {tag: re.compile(only.values) for tag, only in ONLY.items()}
 CHECKED: Final = frozenset((*COMPARED, *ONLY, *_REASONS))
-"""The tags that the two functions below look at."""
+"""The tags that can make a request fail one of the two checks below."""
 
 
 def problem_in(fields: Fields, account: str) -> str | None:
@@ -125,6 +125,10 @@ def problem_in(fields: Fields, account: str) -> str | None:
         if tag == "48" and values.get("22") == "8" and value != values.get("55"):
             return "with 22=8, SecurityID (48) must be the same as Symbol (55); correct it, or leave it out"
     return None
+
+
+OF_ASSETS: Final = frozenset(("15", "120", "167", "461"))
+"""Only a request with one of these tags can have a `problem_with_assets`."""
 
 
 def problem_with_assets(fields: Fields, base_asset: str | None, quote_asset: str | None) -> str | None:

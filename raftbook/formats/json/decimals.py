@@ -85,6 +85,11 @@ class Decimals:
         known = None if symbol is None else self._is_contract(symbol)
         return any(map(self._is_contract, self._symbols())) if known is None else known
 
+    def assets_of(self, command: Mapping[str, object], /) -> tuple[str | None, str | None]:
+        """The base asset and the quote asset of the command's instrument."""
+        symbol = self._symbol_of(command)
+        return (None, None) if symbol is None else (self._goods(symbol).base_asset, self._quote_asset(symbol))
+
     def _asset_of(self, command: Mapping[str, object]) -> str | None:
         """What the money in this command counts."""
         asset = command.get("asset") or command.get("quote_asset")

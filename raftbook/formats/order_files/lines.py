@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.fix.fields import problem_with_assets
 from raftbook.formats.json import fields_from_json
 from raftbook.formats.json.commands import decided_fields
 from raftbook.formats.json.decimals import Decimals
@@ -26,12 +27,14 @@ MAX_LINE_BYTES: Final = 1 << 16
 class Line(NamedTuple):
     """A line of a file that holds one command, as a JSON object. `number` counts from 1.
 
-    `text` is None if the line cannot be read; `fault` then says why.
+    `text` is None if the line cannot be read; `fault` then says why. `fix_fields` are the fields of a FIX message, if
+    it must be compared with the assets of its instrument.
     """
 
     number: int
     text: bytes | None
     fault: str = ""
+    fix_fields: tuple[tuple[str, str], ...] = ()
 
 
 def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Line:
@@ -45,8 +48,18 @@ _MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9](?:,[0-9]{3}| [A-Za-z])|[$\\\x80-\x
 """A comma between digits, or what may be a unit or a currency sign."""
 
 
+def with_checked_assets(line: Line, decimals: Decimals) -> Line:
+    """The line, or a fault if its FIX message names another currency or another kind of instrument."""
+    if line.text is None or not line.fix_fields:
+        return line
+    command = {"symbol": dict(line.fix_fields).get("55"), **msgspec.json.decode(line.text)}
+    problem = problem_with_assets(line.fix_fields, *decimals.assets_of(command))
+    return line if problem is None else Line(line.number, None, problem)
+
+
 def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
     """The line without the numbers that its file leaves in doubt, such as `1,500`, as far as `decimals` decide them."""
+    line = with_checked_assets(line, decimals)
     if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
         return line
     try:

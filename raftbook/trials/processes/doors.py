@@ -13,9 +13,9 @@ import httpx
 from raftbook.client import RaftbookClient, Session
 from raftbook.client.session import DEFAULT_WAIT_S
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.formats.fix import kinds, orders, tags
+from raftbook.formats.fix.codec import Message, Outgoing, outgoing
 from raftbook.formats.json import command_to_json
-from raftbook.serving.doors.fix.protocol import kinds, orders, tags
-from raftbook.serving.doors.fix.protocol.codec import Message, Outgoing, outgoing
 from raftbook.trials.processes.fix_client import FixClient
 from raftbook.trials.processes.ledger import Answer, Attempt, Ledger, Record
 from raftbook.trials.processes.local_cluster import LocalCluster

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Final
 
 from raftbook.errors import ProblemError
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import (
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import (
     SOH,
     WRONG_TIME,
     Field,

@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from raftbook.serving.doors.fix.protocol.codec import Outgoing
+from raftbook.formats.fix.codec import Outgoing
 from raftbook.vocabulary.commands import Command
 
 Report = Mapping[str, Any]

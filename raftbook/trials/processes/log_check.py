@@ -15,9 +15,9 @@ from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
 from raftbook.cluster.offline import Audit, EntryKind, LogEntry, Replay, StoredNode, audit_to_json
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import DamagedLogError, NotHeldError
+from raftbook.formats.fix import kinds
+from raftbook.formats.fix.codec import Outgoing
 from raftbook.formats.json import Json, report_to_json
-from raftbook.serving.doors.fix.protocol import kinds
-from raftbook.serving.doors.fix.protocol.codec import Outgoing
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.state_machine import StateMachine
 from raftbook.trials.processes.ledger import Answer, Attempt, Ledger, Record

@@ -15,7 +15,7 @@ from typing import Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, StorageFullError
-from raftbook.serving.doors.fix.protocol.codec import SOH, Message, Outgoing, Reader, framed, time_text
+from raftbook.formats.fix.codec import SOH, Message, Outgoing, Reader, framed, time_text
 from raftbook.serving.doors.fix.protocol.logged import LoggedSession
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.serving.doors.fix.protocol.session import Now, Session

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import re
 import tracemalloc
 
 import pytest
@@ -162,7 +163,7 @@ def test_a_condition_of_a_fix_order_is_not_dropped(tag):
 @pytest.mark.parametrize("tag", ["18=R", "18=6 M", "211=-0.5", "1094=5"])
 def test_a_fix_order_that_follows_the_market_does_not_become_a_plain_one(tag):
     ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
-    assert "follows the market" in fault
+    assert re.search("is not supported|the only peg|would change the order", fault)
 
 
 def test_a_program_may_have_no_orders_today():
@@ -215,14 +216,21 @@ def test_a_fix_log():
         "10:30:03 8=FIX.4.4|35=F|41=o-2|11=o-3|55=ACME|54=1|1=alice|\n"
     )
     expected = [
-        {**ALICE, "client_order_id": "o-1", "order_type": "limit", "time_in_force": "gtc", "post_only": True},
+        {
+            **ALICE,
+            "client_order_id": "o-1",
+            "order_type": "limit",
+            "time_in_force": "gtc",
+            "post_only": True,
+            "price": "99.5",
+        },
         {"op": "replace", "account": "alice", "client_order_id": "o-1", "quantity": "50", "price": "99"},
         {"op": "cancel", "account": "alice", "client_order_id": "o-1"},
     ]
     assert read(text)[0] == expected
     assert read(text.replace("|", "\x01")) == (
         expected,
-        ["lines skipped, because only the message types D, F and G are orders: 1"],
+        ["lines skipped, because they are resent, or not of the message types D, E, F, G and q: 1"],
     )
 
 

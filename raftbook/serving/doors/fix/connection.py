@@ -10,8 +10,8 @@ from typing import Protocol
 
 from structlog import get_logger
 
+from raftbook.formats.fix.codec import LongMessage, Outgoing
 from raftbook.serving.desk.feeds.alarm import Alarm
-from raftbook.serving.doors.fix.protocol.codec import LongMessage, Outgoing
 from raftbook.serving.doors.fix.protocol.logon import Logon
 from raftbook.serving.doors.fix.protocol.session import Now, Session
 from raftbook.serving.server.connection import ClientConnection, ServerState

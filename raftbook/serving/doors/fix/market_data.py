@@ -10,13 +10,13 @@ from typing import Final
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.errors import ProblemError, RaftbookError
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import Message
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.fix.connection import FixConnection
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import Message
 from raftbook.serving.doors.fix.protocol.logon import Logon
 from raftbook.serving.doors.fix.protocol.market import (
     TOO_DEEP,

@@ -9,10 +9,10 @@ import pytest
 
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.request import RequestOfSession
-from raftbook.serving.doors.fix.protocol.codec import FieldError, parse
+from raftbook.formats.fix.codec import FieldError, parse
 from raftbook.serving.doors.fix.protocol.notes import note_of
-from raftbook.serving.doors.fix.protocol.orders import Refusal, request_of
 from raftbook.serving.doors.fix.protocol.reports import messages_of
+from raftbook.serving.doors.fix.protocol.requests import Refusal, request_of, step_of
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.command_bytes import decode_logged, encode_step
 from raftbook.vocabulary.commands import (
@@ -71,7 +71,7 @@ class Venue:
             return self.execute(SessionRefusal(*numbers, note_of(asked)))
         raw = encode_command(asked.command)
         assert decode_command(raw) == asked.command
-        return self.execute(asked.step(*numbers)._replace(command=raw))
+        return self.execute(step_of(asked, *numbers)._replace(command=raw))
 
 
 CASES = {
@@ -196,7 +196,7 @@ def test_a_contract_has_its_real_prices_also_zero_and_below():
 
 def test_the_engine_reads_a_damaged_request_as_the_decoder_does():
     asked, reader = request("35=G|11=b|41=a|55=ACME|54=1|38=3"), RequestOfSession()
-    whole = encode_step(asked.step(1, 30, 300), asked.command, 1)
+    whole = encode_step(step_of(asked, 1, 30, 300), asked.command, 1)
     changed = [
         whole[:at] + bytes([byte]) + whole[at + 1 :] for at in range(4, len(whole)) for byte in b"\0\1\x18 Aa\xf6"
     ]
@@ -209,7 +209,7 @@ def test_the_engine_reads_a_damaged_request_as_the_decoder_does():
 
 
 def check_is_readable(asked) -> None:
-    step = asked.step(*[MAX_INTEGER] * 3)
+    step = step_of(asked, *[MAX_INTEGER] * 3)
     logged = decode_logged(encode_step(step, asked.command, MAX_INTEGER))
     assert logged._replace(command=b"") == step
     assert decode_command(logged.command) == asked.command._replace(not_after=MAX_INTEGER)

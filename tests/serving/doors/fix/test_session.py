@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from raftbook.serving.doors.fix.protocol.codec import LongMessage, Numbered, Outgoing, Reader, framed_bytes
+from raftbook.formats.fix.codec import LongMessage, Numbered, Outgoing, Reader, framed_bytes
 from raftbook.serving.doors.fix.protocol.service import OwnNumbers, ReportsLostError
 from raftbook.serving.doors.fix.protocol.session import BYTES_A_POLL, Now, Session
 from tests.support.fix_text import has, stamp, texts_of, wire

@@ -12,11 +12,11 @@ from typing import Any, Final, final
 from msgspec.structs import replace
 from mypy_extensions import i64
 
+from raftbook.formats.fix import orders, tags
+from raftbook.formats.fix.codec import Field, digits_of, encoded, time_text, written
 from raftbook.formats.fix.echoes import Routes, amount_in
 from raftbook.formats.json.numbers import average_price, decimal_text, price_text
 from raftbook.formats.json.pieces import NO_PIECE, Piece
-from raftbook.serving.doors.fix.protocol import orders, tags
-from raftbook.serving.doors.fix.protocol.codec import Field, digits_of, encoded, time_text, written
 from raftbook.vocabulary import codes
 from raftbook.vocabulary.event_bytes import (
     FIELD_SIZES,

@@ -18,22 +18,16 @@ from typing import Final
 
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import Message
 from raftbook.formats.fix.echoes import short_label
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import Message
+from raftbook.formats.fix.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest
 from raftbook.serving.doors.fix.protocol.executions import is_execution
 from raftbook.serving.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.serving.doors.fix.protocol.market import security_lists
 from raftbook.serving.doors.fix.protocol.notes import note_of, read_note
 from raftbook.serving.doors.fix.protocol.numbers import REPORTS_LOST, LogNumbers
-from raftbook.serving.doors.fix.protocol.orders import (
-    CHANGE_KINDS,
-    ORDER_KINDS,
-    OrderRequest,
-    Refusal,
-    refusal_of,
-    request_of,
-)
+from raftbook.serving.doors.fix.protocol.requests import Refusal, refusal_of, request_of, step_of
 from raftbook.serving.doors.fix.protocol.service import Log, Reject
 from raftbook.serving.doors.fix.protocol.session import Now, Session, too_low
 from raftbook.serving.doors.fix.protocol.status import COMPLETED_TAGS, Completion, MassStatus, order_status, with_order
@@ -380,5 +374,5 @@ class LoggedSession:
         if not isinstance(request, OrderRequest):
             self.reject(request, next_incoming)
             return
-        self._steps.add_request(request.step(kept.session_id, kept.connection, next_incoming), request.command)
+        self._steps.add_request(step_of(request, kept.session_id, kept.connection, next_incoming), request.command)
         self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.

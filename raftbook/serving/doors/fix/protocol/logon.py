@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from raftbook.serving.doors.fix.protocol import tags
-from raftbook.serving.doors.fix.protocol.codec import VERSION, WRONG_COMP_ID, WRONG_VALUE, FieldError, Message
+from raftbook.formats.fix import tags
+from raftbook.formats.fix.codec import VERSION, WRONG_COMP_ID, WRONG_VALUE, FieldError, Message
 from raftbook.vocabulary.types import DROP_COPY_SUFFIX, IDENTIFIER_PATTERN, Role
 
 MAX_HEARTBEAT_S: Final = 3_600

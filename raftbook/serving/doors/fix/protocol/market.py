@@ -13,14 +13,8 @@ from itertools import islice
 from typing import Final
 
 from raftbook.engine.state.order_book import BookSide, OrderBook
-from raftbook.formats.json import decimal_text
-from raftbook.formats.json.numbers import price_text
-from raftbook.records.feed import Feed
-from raftbook.records.feed.channels import OwnFormat
-from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
-from raftbook.records.feed.symbol_feed import FeedUpdate
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import (
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import (
     SOH,
     Field,
     LongMessage,
@@ -30,6 +24,12 @@ from raftbook.serving.doors.fix.protocol.codec import (
     outgoing,
     written,
 )
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
+from raftbook.records.feed import Feed
+from raftbook.records.feed.channels import OwnFormat
+from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
+from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
 

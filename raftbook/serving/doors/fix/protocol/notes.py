@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftbook.formats.fix.codec import SOH
 from raftbook.formats.fix.echoes import LABEL_PREFIX
-from raftbook.serving.doors.fix.protocol.codec import SOH
-from raftbook.serving.doors.fix.protocol.orders import CHANGE_KINDS, Named, Refusal
+from raftbook.formats.fix.orders import CHANGE_KINDS
+from raftbook.serving.doors.fix.protocol.requests import Named, Refusal
 from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.types import NOTE_PATTERN
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.serving.doors.fix.protocol.codec import Numbered
+from raftbook.formats.fix.codec import Numbered
 from raftbook.serving.doors.fix.protocol.reports import Reports
 from raftbook.serving.doors.fix.protocol.service import Log, ReportsLostError
 from raftbook.serving.doors.fix.protocol.session import Session

@@ -11,10 +11,8 @@ from typing import Final, final
 
 from raftbook.engine.sessions.outbox import Outbox
 from raftbook.engine.sessions.session import Session as KeptSession
-from raftbook.formats.fix.echoes import LABEL_PREFIX, Routes, fields_in, label_of
-from raftbook.formats.json.numbers import decimal_text
-from raftbook.serving.doors.fix.protocol import kinds, orders, tags
-from raftbook.serving.doors.fix.protocol.codec import (
+from raftbook.formats.fix import kinds, orders, tags
+from raftbook.formats.fix.codec import (
     SOH,
     Field,
     Numbered,
@@ -24,6 +22,8 @@ from raftbook.serving.doors.fix.protocol.codec import (
     time_text,
     written,
 )
+from raftbook.formats.fix.echoes import LABEL_PREFIX, Routes, fields_in, label_of
+from raftbook.formats.json.numbers import decimal_text
 from raftbook.serving.doors.fix.protocol.executions import (
     OTHER,
     REJECTED,
@@ -39,7 +39,7 @@ from raftbook.serving.doors.fix.protocol.executions import (
     status_of,
 )
 from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
-from raftbook.serving.doors.fix.protocol.orders import Named, Refusal
+from raftbook.serving.doors.fix.protocol.requests import Named, Refusal
 from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary import codes
 from raftbook.vocabulary.cbor import HEAD_SIZES, NULL, UNSIGNED, CborReader

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from raftbook.engine.exchange import Exchange
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import Message, Numbered, Outgoing, outgoing
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import Message, Numbered, Outgoing, outgoing
 from raftbook.vocabulary.commands import SessionStep
 
 # The values of BusinessRejectReason (380).

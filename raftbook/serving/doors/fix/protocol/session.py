@@ -18,9 +18,8 @@ from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
-from raftbook.formats.fix.echoes import route_back
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import (
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import (
     MAX_MESSAGE_BYTES,
     SECOND_NS,
     VERSION,
@@ -43,8 +42,9 @@ from raftbook.serving.doors.fix.protocol.codec import (
     time_text,
     written,
 )
+from raftbook.formats.fix.echoes import route_back
+from raftbook.formats.fix.orders import ORDER_KINDS
 from raftbook.serving.doors.fix.protocol.logon import Logon, Purpose, purpose_of, read_logon
-from raftbook.serving.doors.fix.protocol.orders import ORDER_KINDS
 from raftbook.serving.doors.fix.protocol.service import (
     UNSUPPORTED_KIND,
     Numbering,

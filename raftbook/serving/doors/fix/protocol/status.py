@@ -7,13 +7,14 @@ from typing import Any, Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.session import Session as KeptSession
+from raftbook.formats.fix import orders, tags
+from raftbook.formats.fix.codec import Field, Message, Outgoing, time_text
 from raftbook.formats.fix.echoes import route_back, short_label
 from raftbook.formats.fix.fields import problem_with_assets
+from raftbook.formats.fix.orders import OrderRequest
 from raftbook.formats.json.numbers import decimal_text
-from raftbook.serving.doors.fix.protocol import orders, tags
-from raftbook.serving.doors.fix.protocol.codec import Field, Message, Outgoing, time_text
-from raftbook.serving.doors.fix.protocol.orders import Named, OrderRequest, Refusal, refusal_of
 from raftbook.serving.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
+from raftbook.serving.doors.fix.protocol.requests import Named, Refusal, refusal_of
 from raftbook.serving.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain

@@ -115,6 +115,7 @@ LAST_FRAGMENT: Final = 893
 TOT_NUM_REPORTS: Final = 911
 LAST_RPT_REQUESTED: Final = 912
 
-# These two are not standard, so raftbook never writes them.
+# FIX 4.4 does not have these, so raftbook never writes them.
+DISPLAY_QTY: Final = 1138
 SELF_TRADE_PREVENTION: Final = 7928
 CANCEL_ON_DISCONNECT: Final = 8013

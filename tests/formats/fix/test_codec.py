@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from raftbook.serving.doors.fix.protocol.codec import FieldError, GarbledError, Reader, TooLongError, parse, time_text
+from raftbook.formats.fix.codec import FieldError, GarbledError, Reader, TooLongError, parse, time_text
 from raftbook.vocabulary.types import Number
 from tests.support.fix_text import wire
 from tests.tiers import seeds

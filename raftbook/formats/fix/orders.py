@@ -1,29 +1,26 @@
-"""Turns requests about orders into commands or refusals.
+"""The one translation of FIX: it makes a command of a request about orders. The door and the reader of logs call it.
 
-A field that is missing or badly formed raises FieldError, and the message gets a Reject. A request that is valid FIX,
-but cannot become a command, is refused. The engine checks everything else.
+A field that is missing or badly formed raises FieldError. A request that is valid FIX, but cannot become a command,
+raises RefusedError. The engine checks everything else.
 """
 
 from __future__ import annotations
 
-import re
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 from mypy_extensions import mypyc_attr
 
-from raftbook.formats.fix.echoes import label_of
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import MISSING, WRONG_VALUE, FieldError, Message
 from raftbook.formats.fix.fields import problem_in
-from raftbook.serving.doors.fix.protocol import kinds, tags
-from raftbook.serving.doors.fix.protocol.codec import MISSING, SECOND_NS, WRONG_VALUE, FieldError, Message
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
     CancelAll,
     Command,
     NewList,
     NewOrder,
-    SessionRequest,
 )
-from raftbook.vocabulary.conversion import cancel_order, new_order, replace_order, session_request
+from raftbook.vocabulary.conversion import cancel_order, new_order, replace_order
 from raftbook.vocabulary.types import (
     CLIENT_LIST_ID_PATTERN,
     CLIENT_ORDER_IDS,
@@ -54,7 +51,7 @@ ORDER_KINDS: Final = (
 )
 CHANGE_KINDS: Final = (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_CANCEL_REPLACE_REQUEST)
 FORBIDDEN: Final = "forbidden"
-"""The reason for another account in tag 1. All others are those of the engine."""
+"""The reason for another account in tag 1. All other reasons are those of the engine."""
 
 SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
 ORDER_TYPES: Final = {"1": OrderType.MARKET, "2": OrderType.LIMIT, "3": OrderType.STOP, "4": OrderType.STOP_LIMIT}
@@ -101,9 +98,8 @@ _KNOWN_VALUES: Final = {
     tags.MASS_CANCEL_REQUEST_TYPE: "1234567",
     tags.SELF_TRADE_PREVENTION: "".join(_PREVENTIONS),
 }
-"""All that FIX 4.4 has. Another value gets a Reject."""
+"""The values that FIX 4.4 has for these tags. Any other value raises FieldError."""
 _EXPIRIES: Final = [tags.EXPIRE_TIME, tags.EXPIRE_DATE]
-_SHORT_NUMBER: Final = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20})?")
 _SYMBOLS: Final = TextCheck(SYMBOL_PATTERN)
 _new_tuple: Final[Any] = tuple.__new__
 """Makes a NamedTuple from all its fields, in a third of the time."""
@@ -127,9 +123,9 @@ _NO_TERMS: Final = Terms()
 @final
 @mypyc_attr(acyclic=True)
 class OrderRequest:
-    """`name` is the request's ClOrdID or ListID, unless its command is a new order, which has it.
+    """A translated request. `name` is its ClOrdID or ListID, unless its command is a new order, which has the name.
 
-    A cancel or replace names its order by OrigClOrdID.
+    The command of a cancel or replace names its order by OrigClOrdID.
     """
 
     __slots__ = ("command", "name", "terms")
@@ -139,112 +135,40 @@ class OrderRequest:
         self.name = name
         self.terms = terms
 
-    def step(self, session_id: int, connection: int, next_incoming: int) -> SessionRequest:
-        """The log's record of this request, without its command. The node adds that once it has a time limit."""
-        terms = self.terms
-        return session_request(
-            session_id=session_id,
-            connection=connection,
-            next_incoming=next_incoming,
-            command=b"",
-            name=self.name,
-            symbol=terms.symbol,
-            side=terms.side,
-            order_type=terms.order_type,
-            time_in_force=terms.time_in_force,
-            post_only=terms.post_only,
-            self_trade_prevention=terms.self_trade_prevention,
-            trailing_percent=terms.trailing_percent,
-        )
 
+class RefusedError(Exception):
+    """The request cannot become a command. Its text says why, and what to do."""
 
-class Named(NamedTuple):
-    """What the answer to a refused request repeats, as the client wrote it."""
-
-    client_order_id: str
-    symbol: str | None = None
-    side: str | None = None
-
-
-class Refusal(NamedTuple):
-    """A refused request of this `kind`. `named` has one item, except for a list.
-
-    `reference` is the OrigClOrdID of a cancel or replace, the ListID of a list, and tag 530 of a mass cancel. For a
-    new order, it is a label (echoes.py) with its quantity.
-    `order` is the OrderID and the OrdStatus of the order that a cancel or replace names, if the session has it.
-    """
-
-    kind: str
-    named: tuple[Named, ...]
-    reference: str | None
-    reason: str
-    detail: str | None
-    order: tuple[str, str] | None = None
-
-
-class _RefusedError(Exception):
     def __init__(self, reason: str, detail: str) -> None:
         super().__init__(detail)
         self.reason = reason
 
 
-def request_of(
-    message: Message, account: str, max_resent_age_s: float, *, ages_cancels: bool = False
-) -> OrderRequest | Refusal:
-    """For a message of ORDER_KINDS in a session of `account`. Commands have no `not_after`. Raises FieldError.
+def translated(message: Message, account: str) -> OrderRequest:
+    """The command that a message of ORDER_KINDS means for `account`. It has no `not_after`.
 
-    A resent cancel or mass cancel can be too old only with `ages_cancels`.
+    Raises FieldError and RefusedError.
     """
     kind = message.kind
-    try:
-        if kind == kinds.NEW_ORDER_SINGLE:
-            request = OrderRequest(_new_order(message, account), None, _NO_TERMS)
-        elif kind == kinds.NEW_ORDER_LIST:
-            new_list = _new_list(message, account)
-            request = OrderRequest(new_list, new_list.client_list_id, _NO_TERMS)
-        elif kind == kinds.ORDER_MASS_CANCEL_REQUEST:
-            request = _cancel_all(message, account)
-        else:
-            request = _change(message, account)
-        # A cancel names its order by 41, and must get through however it describes that order.
-        if message.has_rare_fields() and kind != kinds.ORDER_CANCEL_REQUEST:
-            problem = problem_in(message.fields(), account)
-            if problem is not None:
-                raise _invalid(problem)
-        if ages_cancels or kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
-            _check_age(message, max_resent_age_s)
-    except _RefusedError as error:
-        return refusal_of(message, error.reason, str(error))
+    if kind == kinds.NEW_ORDER_SINGLE:
+        request = OrderRequest(_new_order(message, account), None, _NO_TERMS)
+    elif kind == kinds.NEW_ORDER_LIST:
+        new_list = _new_list(message, account)
+        request = OrderRequest(new_list, new_list.client_list_id, _NO_TERMS)
+    elif kind == kinds.ORDER_MASS_CANCEL_REQUEST:
+        request = _cancel_all(message, account)
+    else:
+        request = _change(message, account)
+    # A cancel names its order by 41, and must get through however it describes that order.
+    if message.has_rare_fields() and kind != kinds.ORDER_CANCEL_REQUEST:
+        problem = problem_in(message.fields(), account)
+        if problem is not None:
+            raise _invalid(problem)
     return request
 
 
-def refusal_of(message: Message, reason: str, detail: str) -> Refusal:
-    """Raises FieldError if a field is at fault that the answer repeats."""
-    kind = message.kind
-    if kind == kinds.NEW_ORDER_SINGLE:
-        return Refusal(kind, (_named_order(message),), label_of(_quantities_of(message)), reason, detail)
-    if kind == kinds.NEW_ORDER_LIST:
-        named = tuple([_named_order(part) for part in _orders_of(message)])
-        return Refusal(kind, named, message.name(tags.LIST_ID), reason, detail)
-    name = message.name(tags.CL_ORD_ID)
-    if kind != kinds.ORDER_MASS_CANCEL_REQUEST:
-        return Refusal(kind, (Named(name),), message.name(tags.ORIG_CL_ORD_ID), reason, detail)
-    scope = _known(message, tags.MASS_CANCEL_REQUEST_TYPE)
-    symbol = message.name(tags.SYMBOL) if scope == ONE_SYMBOL else None
-    return Refusal(kind, (Named(name, symbol, side_of(message)),), scope, reason, detail)
-
-
-def _quantities_of(message: Message) -> list[tuple[str, str]]:
-    """OrderQty and CashOrderQty as the client wrote them, if they are short numbers."""
-    texts = [(str(tag), message.unchecked(tag) or "") for tag in (tags.ORDER_QTY, tags.CASH_ORDER_QTY)]
-    return [(tag, text) for tag, text in texts if _SHORT_NUMBER.fullmatch(text)]
-
-
-def _named_order(message: Message) -> Named:
-    return Named(message.name(tags.CL_ORD_ID), message.name(tags.SYMBOL), _known(message, tags.SIDE))
-
-
-def _orders_of(message: Message) -> list[Message]:
+def orders_of(message: Message) -> list[Message]:
+    """The orders of a NewOrderList. Raises FieldError."""
     parts = message.group(tags.NO_ORDERS, tags.CL_ORD_ID)
     if not 1 <= len(parts) <= MOST_LIST_ORDERS:
         raise FieldError(tags.NO_ORDERS, WRONG_VALUE, f"must be 2 or {MOST_LIST_ORDERS}")
@@ -252,14 +176,14 @@ def _orders_of(message: Message) -> list[Message]:
 
 
 def side_of(message: Message) -> str | None:
-    """Where Side (54) is optional. Raises FieldError."""
-    return _known(message, tags.SIDE) if message.has(tags.SIDE) else None
+    """The Side (54) of a message in which it is optional. Raises FieldError."""
+    return known_value(message, tags.SIDE) if message.has(tags.SIDE) else None
 
 
 def _check_account(message: Message, account: str) -> None:
     named = message.get(tags.ACCOUNT)
     if named is not None and named != account:
-        raise _RefusedError(FORBIDDEN, f"this session is for the account {account}; leave out Account (1)")
+        raise RefusedError(FORBIDDEN, f"this session is for the account {account}; leave out Account (1)")
 
 
 def _name_of(message: Message, account: str) -> str:
@@ -267,23 +191,15 @@ def _name_of(message: Message, account: str) -> str:
     name = message.text(tags.CL_ORD_ID)
     _check_account(message, account)
     if not CLIENT_ORDER_IDS.allows(name.encode()):
-        raise _RefusedError(Reason.MALFORMED, "ClOrdID (11) must be 1 to 64 printable ASCII characters without spaces")
+        raise RefusedError(Reason.MALFORMED, "ClOrdID (11) must be 1 to 64 printable ASCII characters without spaces")
     return name
 
 
 def _symbol_of(message: Message) -> str:
     symbol = message.text(tags.SYMBOL)
     if not _SYMBOLS.allows(symbol.encode()):
-        raise _RefusedError(Reason.UNKNOWN_SYMBOL, "a symbol is 1 to 24 of A-Z a-z 0-9 . _ -")
+        raise RefusedError(Reason.UNKNOWN_SYMBOL, "a symbol is 1 to 24 of A-Z a-z 0-9 . _ -")
     return symbol
-
-
-def _check_age(message: Message, max_resent_age_s: float) -> None:
-    if message.flag(tags.POSS_DUP_FLAG):
-        age_ns = message.time(tags.SENDING_TIME) - message.time(tags.ORIG_SENDING_TIME)
-        if age_ns > max_resent_age_s * SECOND_NS:
-            detail = f"it was first sent more than {max_resent_age_s:g} s ago; send a new one if you still want it"
-            raise _RefusedError(Reason.SUBMISSION_EXPIRED, detail)
 
 
 # --- The five requests -----------------------------------------------------------------------------------------------
@@ -292,7 +208,7 @@ def _check_age(message: Message, max_resent_age_s: float) -> None:
 def _new_order(message: Message, account: str, *, is_exit: bool = False) -> NewOrder:
     name, symbol = _name_of(message, account), _symbol_of(message)
     message.text(tags.SIDE)
-    _known(message, tags.ORD_TYPE)
+    known_value(message, tags.ORD_TYPE)
     if not (is_exit or message.has(tags.ORDER_QTY) or message.has(tags.CASH_ORDER_QTY)):
         raise FieldError(tags.ORDER_QTY, MISSING, "is required, or CashOrderQty (152)")
     _, side, order_type, time_in_force, post_only, prevention, percent = _terms(message)
@@ -312,7 +228,7 @@ def _new_order(message: Message, account: str, *, is_exit: bool = False) -> NewO
         quantity=NO_QUANTITY if quantity is None else quantity,
         post_only=post_only is not None,
         stop_price=_price(message, tags.STOP_PX),
-        display_quantity=_quantity(message, tags.MAX_FLOOR, 1),
+        display_quantity=_display_quantity(message, 1),
         expire_time=_expire_time(message),
         self_trade_prevention=prevention,
         spend=amount if side is Side.BUY else None,
@@ -322,10 +238,10 @@ def _new_order(message: Message, account: str, *, is_exit: bool = False) -> NewO
 
 
 def _new_list(message: Message, account: str) -> NewList:
-    name, parts = message.name(tags.LIST_ID), _orders_of(message)
+    name, parts = message.name(tags.LIST_ID), orders_of(message)
     list_type = _LIST_TYPES.get((message.get(tags.LIST_EXEC_INST) or "").upper())
     if CLIENT_LIST_ID_PATTERN.fullmatch(name) is None:
-        raise _RefusedError(Reason.MALFORMED, "ListID (66) must be 1 to 62 printable ASCII characters without spaces")
+        raise RefusedError(Reason.MALFORMED, "ListID (66) must be 1 to 62 printable ASCII characters without spaces")
     if list_type is None:
         raise _invalid("ListExecInst (69) must be OCO for a pair, OTO for an entry and its exit, or OTOCO for both")
     if message.has(tags.TOT_NO_ORDERS) and message.whole(tags.TOT_NO_ORDERS) != len(parts):
@@ -347,7 +263,7 @@ def _new_list(message: Message, account: str) -> NewList:
 def _change(message: Message, account: str) -> OrderRequest:
     original, name = message.text(tags.ORIG_CL_ORD_ID), _name_of(message, account)
     if not CLIENT_ORDER_IDS.allows(original.encode()):
-        raise _RefusedError(Reason.UNKNOWN_ORDER, "OrigClOrdID (41) is not a valid ClOrdID")
+        raise RefusedError(Reason.UNKNOWN_ORDER, "OrigClOrdID (41) is not a valid ClOrdID")
     if message.kind == kinds.ORDER_CANCEL_REQUEST:
         return OrderRequest(cancel_order(account=account, client_order_id=original), name, _NO_TERMS)
     terms = _terms(message)
@@ -361,7 +277,7 @@ def _change(message: Message, account: str) -> OrderRequest:
         price=_price(message, tags.PRICE),
         quantity=_quantity(message, tags.ORDER_QTY, 0),
         stop_price=_price(message, tags.STOP_PX),
-        display_quantity=_quantity(message, tags.MAX_FLOOR, 0),
+        display_quantity=_display_quantity(message, 0),
         expire_time=_expire_time(message),
     )
     if terms.trailing_percent is not None and command.price is None:
@@ -370,7 +286,7 @@ def _change(message: Message, account: str) -> OrderRequest:
 
 
 def _cancel_all(message: Message, account: str) -> OrderRequest:
-    scope, name = _known(message, tags.MASS_CANCEL_REQUEST_TYPE), _name_of(message, account)
+    scope, name = known_value(message, tags.MASS_CANCEL_REQUEST_TYPE), _name_of(message, account)
     if scope not in (ONE_SYMBOL, ALL_ORDERS):
         raise _invalid("MassCancelRequestType (530) must be 7 for all orders, or 1 for those of one symbol")
     symbol = _symbol_of(message) if scope == ONE_SYMBOL else None
@@ -380,11 +296,12 @@ def _cancel_all(message: Message, account: str) -> OrderRequest:
 # --- Fields ----------------------------------------------------------------------------------------------------------
 
 
-def _invalid(detail: str) -> _RefusedError:
-    return _RefusedError(Reason.INVALID_ORDER, detail)
+def _invalid(detail: str) -> RefusedError:
+    return RefusedError(Reason.INVALID_ORDER, detail)
 
 
-def _known(message: Message, tag: int) -> str:
+def known_value(message: Message, tag: int) -> str:
+    """The value of a field with choices. Raises FieldError unless FIX 4.4 has it."""
     return message.choice(tag, _KNOWN_VALUES[tag])
 
 
@@ -394,7 +311,7 @@ def _meaning(message: Message, tag: int, meanings: dict[str, _Value]) -> _Value 
         return None
     meaning = meanings.get(value)
     if meaning is None:
-        raise _invalid(f"{tag}={_known(message, tag)} is not supported; use one of {' '.join(meanings)}")
+        raise _invalid(f"{tag}={known_value(message, tag)} is not supported; use one of {' '.join(meanings)}")
     return meaning
 
 
@@ -443,7 +360,7 @@ def _instructions(message: Message) -> list[str]:
 
 
 def _trailing_percent(message: Message, side: Side | None, instructions: list[str]) -> Number:
-    """FIX adds the offset to the best price, so that of a sell is negative. Many programs leave out the sign."""
+    """The distance of a trailing stop. In FIX, that of a sell is negative, but many programs leave out the sign."""
     if not (
         message.get(tags.ORD_TYPE) == PEGGED
         and TRAILING in instructions
@@ -459,7 +376,7 @@ def _trailing_percent(message: Message, side: Side | None, instructions: list[st
 
 
 def _price(message: Message, tag: int) -> Number | None:
-    """Only a contract has prices of zero and below. The engine knows the instrument, and judges that."""
+    """A price of any sign. Only a contract has prices of zero and below, and the engine checks that."""
     return _fitting(message.number(tag), tag, Reason.PRICE_TOO_PRECISE) if message.has(tag) else None
 
 
@@ -468,17 +385,26 @@ def _quantity(message: Message, tag: int, lowest: int) -> Number | None:
         return None
     number = message.number(tag)
     if number.mantissa < lowest:
-        raise _RefusedError(
-            Reason.QUANTITY_TOO_SMALL, f"tag {tag} must be {'above zero' if lowest else 'zero or more'}"
-        )
+        raise RefusedError(Reason.QUANTITY_TOO_SMALL, f"tag {tag} must be {'above zero' if lowest else 'zero or more'}")
     return _fitting(number, tag, Reason.QUANTITY_TOO_PRECISE)
+
+
+def _display_quantity(message: Message, lowest: int) -> Number | None:
+    """MaxFloor (111), which FIX 5.0 calls DisplayQty (1138)."""
+    quantity = _quantity(message, tags.MAX_FLOOR, lowest)
+    if not message.has(tags.DISPLAY_QTY):
+        return quantity
+    newer = _quantity(message, tags.DISPLAY_QTY, lowest)
+    if quantity is not None and quantity != newer:
+        raise _invalid("MaxFloor (111) and DisplayQty (1138) differ; give one of them")
+    return newer
 
 
 def _fitting(number: Number, tag: int, too_precise: Reason) -> Number:
     if number.decimals > MAX_DECIMALS:
-        raise _RefusedError(too_precise, f"tag {tag} has more than {MAX_DECIMALS} decimal places")
+        raise RefusedError(too_precise, f"tag {tag} has more than {MAX_DECIMALS} decimal places")
     if abs(number.mantissa) > MAX_INTEGER:
-        raise _RefusedError(Reason.OUT_OF_RANGE, f"tag {tag} is too large for a signed 64-bit integer")
+        raise RefusedError(Reason.OUT_OF_RANGE, f"tag {tag} is too large for a signed 64-bit integer")
     return number
 
 
@@ -490,5 +416,5 @@ def _expire_time(message: Message) -> int | None:
         raise _invalid("ExpireTime (126) and ExpireDate (432) are both given; give one of them")
     time_ns = message.time(tag) if tag == tags.EXPIRE_TIME else message.day(tag) + DAY_NS
     if time_ns > MAX_INTEGER:
-        raise _RefusedError(Reason.OUT_OF_RANGE, "the order must expire before the year 2262; use 59=1")
+        raise RefusedError(Reason.OUT_OF_RANGE, "the order must expire before the year 2262; use 59=1")
     return max(time_ns, 0)

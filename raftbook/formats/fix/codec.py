@@ -16,10 +16,10 @@ from zlib import adler32
 from librt.strings import read_i64_le
 from mypy_extensions import i64, mypyc_attr
 
+from raftbook.formats.fix import tags
 from raftbook.formats.fix.echoes import ROUTES
 from raftbook.formats.fix.fields import CHECKED
 from raftbook.formats.json.pieces import IS_COMPILED
-from raftbook.serving.doors.fix.protocol import tags
 from raftbook.vocabulary.types import DAY_NS, Number
 
 VERSION: Final = "FIX.4.4"
@@ -47,7 +47,7 @@ REPEATED: Final = 13
 WRONG_GROUP_ORDER: Final = 15
 WRONG_GROUP_COUNT: Final = 16
 
-_DATA_TAGS: Final = {
+DATA_TAGS: Final = {
     "93": "89",
     **{str(tag): str(tag + 1) for tag in (90, 95, 212, 348, 350, 352, 354, 356, 358, 360, 362, 364, 445, 618, 621)},
 }
@@ -294,7 +294,7 @@ def _other_tag(parts: list[str], at: int) -> str:
     tag, equals, value = parts[at].partition("=")
     if not equals or not tag.isdecimal():
         raise GarbledError("a field is not TAG=VALUE")
-    if tag in _DATA_TAGS:
+    if tag in DATA_TAGS:
         _join_data(parts, at + 1, tag, value)
     return tag
 
@@ -318,7 +318,7 @@ def _whole_from(text: str, at: i64) -> i64:
 
 def _join_data(parts: list[str], at: int, length_tag: str, length: str) -> None:
     """If the data field of this length begins at `at`, it becomes one part."""
-    tag = _DATA_TAGS[length_tag]
+    tag = DATA_TAGS[length_tag]
     if at == len(parts) or not parts[at].startswith(f"{tag}="):
         return
     lacking, end = (int(length) if _WHOLE.fullmatch(length) else -1) + len(f"{tag}=") - len(parts[at]), at + 1

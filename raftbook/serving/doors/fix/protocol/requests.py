@@ -1,0 +1,117 @@
+"""Makes a session's step or a refusal of a request about orders. formats/fix/orders.py says what the request means."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from raftbook.formats.fix import kinds, tags
+from raftbook.formats.fix.codec import SECOND_NS, Message
+from raftbook.formats.fix.echoes import label_of
+from raftbook.formats.fix.orders import (
+    ONE_SYMBOL,
+    OrderRequest,
+    RefusedError,
+    known_value,
+    orders_of,
+    side_of,
+    translated,
+)
+from raftbook.vocabulary.commands import SessionRequest
+from raftbook.vocabulary.conversion import session_request
+from raftbook.vocabulary.types import Reason
+
+_SHORT_NUMBER: Final = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20})?")
+
+
+class Named(NamedTuple):
+    """What the answer to a refused request repeats, as the client wrote it."""
+
+    client_order_id: str
+    symbol: str | None = None
+    side: str | None = None
+
+
+class Refusal(NamedTuple):
+    """A refused request of this `kind`. `named` has one item, except for a list.
+
+    `reference` is the OrigClOrdID of a cancel or replace, the ListID of a list, and tag 530 of a mass cancel. For a
+    new order, it is a label (echoes.py) with its quantity.
+    `order` is the OrderID and the OrdStatus of the order that a cancel or replace names, if the session has it.
+    """
+
+    kind: str
+    named: tuple[Named, ...]
+    reference: str | None
+    reason: str
+    detail: str | None
+    order: tuple[str, str] | None = None
+
+
+def request_of(
+    message: Message, account: str, max_resent_age_s: float, *, ages_cancels: bool = False
+) -> OrderRequest | Refusal:
+    """Translates a message of ORDER_KINDS in a session of `account`. Raises FieldError.
+
+    A resent cancel or mass cancel can be too old only with `ages_cancels`.
+    """
+    try:
+        request = translated(message, account)
+        if ages_cancels or message.kind not in (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_MASS_CANCEL_REQUEST):
+            _check_age(message, max_resent_age_s)
+    except RefusedError as error:
+        return refusal_of(message, error.reason, str(error))
+    return request
+
+
+def _check_age(message: Message, max_resent_age_s: float) -> None:
+    if message.flag(tags.POSS_DUP_FLAG):
+        age_ns = message.time(tags.SENDING_TIME) - message.time(tags.ORIG_SENDING_TIME)
+        if age_ns > max_resent_age_s * SECOND_NS:
+            detail = f"it was first sent more than {max_resent_age_s:g} s ago; send a new one if you still want it"
+            raise RefusedError(Reason.SUBMISSION_EXPIRED, detail)
+
+
+def step_of(request: OrderRequest, session_id: int, connection: int, next_incoming: int) -> SessionRequest:
+    """The log's record of a request, without its command. The node adds that once it has a time limit."""
+    terms = request.terms
+    return session_request(
+        session_id=session_id,
+        connection=connection,
+        next_incoming=next_incoming,
+        command=b"",
+        name=request.name,
+        symbol=terms.symbol,
+        side=terms.side,
+        order_type=terms.order_type,
+        time_in_force=terms.time_in_force,
+        post_only=terms.post_only,
+        self_trade_prevention=terms.self_trade_prevention,
+        trailing_percent=terms.trailing_percent,
+    )
+
+
+def refusal_of(message: Message, reason: str, detail: str) -> Refusal:
+    """The refusal of a request. Raises FieldError if the answer would repeat a faulty field."""
+    kind = message.kind
+    if kind == kinds.NEW_ORDER_SINGLE:
+        return Refusal(kind, (_named_order(message),), label_of(_quantities_of(message)), reason, detail)
+    if kind == kinds.NEW_ORDER_LIST:
+        named = tuple([_named_order(part) for part in orders_of(message)])
+        return Refusal(kind, named, message.name(tags.LIST_ID), reason, detail)
+    name = message.name(tags.CL_ORD_ID)
+    if kind != kinds.ORDER_MASS_CANCEL_REQUEST:
+        return Refusal(kind, (Named(name),), message.name(tags.ORIG_CL_ORD_ID), reason, detail)
+    scope = known_value(message, tags.MASS_CANCEL_REQUEST_TYPE)
+    symbol = message.name(tags.SYMBOL) if scope == ONE_SYMBOL else None
+    return Refusal(kind, (Named(name, symbol, side_of(message)),), scope, reason, detail)
+
+
+def _quantities_of(message: Message) -> list[tuple[str, str]]:
+    """OrderQty and CashOrderQty as the client wrote them, if they are short numbers."""
+    texts = [(str(tag), message.unchecked(tag) or "") for tag in (tags.ORDER_QTY, tags.CASH_ORDER_QTY)]
+    return [(tag, text) for tag, text in texts if _SHORT_NUMBER.fullmatch(text)]
+
+
+def _named_order(message: Message) -> Named:
+    return Named(message.name(tags.CL_ORD_ID), message.name(tags.SYMBOL), known_value(message, tags.SIDE))
