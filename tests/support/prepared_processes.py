@@ -23,7 +23,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from raftbook.cluster.node import history_keeper
-from raftbook.records.history import process as history_process
+from raftbook.records.history.worker import process as history_process
 from raftbook.trials.processes.local_cluster import LocalCluster
 from tests.support import peer_routes
 

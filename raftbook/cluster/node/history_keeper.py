@@ -21,9 +21,10 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.errors import NotReadyError
-from raftbook.records.history.confirmation import witnesses_in
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.messages import (
+from raftbook.records.history.questions import Items, Question
+from raftbook.records.history.worker.confirmation import witnesses_in
+from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
     Ask,
@@ -45,7 +46,6 @@ from raftbook.records.history.messages import (
     decode_from_history,
     frame,
 )
-from raftbook.records.history.questions import Items, Question
 from raftbook.security.logs import traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
@@ -290,7 +290,12 @@ class HistoryKeeper:
     def _start_process(self, connection: socket.socket) -> Process:
         """It takes a millisecond."""
         settings, descriptor = msgspec.json.encode(self._settings).decode(), connection.fileno()
-        command = (*module_command("raftbook.records.history.process"), str(descriptor), settings, str(os.getpid()))
+        command = (
+            *module_command("raftbook.records.history.worker.process"),
+            str(descriptor),
+            settings,
+            str(os.getpid()),
+        )
         return subprocess.Popen(  # noqa: S603 (Python runs our own module)
             command, stdin=subprocess.DEVNULL, pass_fds=(descriptor,), env=with_import_path(dict(os.environ))
         )

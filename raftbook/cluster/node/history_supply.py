@@ -26,9 +26,9 @@ from raftbook.cluster.replication.network.messages import (
 )
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import place_of, trade_id_of
-from raftbook.records.history.messages import Missing
 from raftbook.records.history.questions import FindItems, Items
 from raftbook.records.history.store import compress
+from raftbook.records.history.worker.messages import Missing
 from raftbook.state_machine import StateMachine
 
 _log = get_logger()

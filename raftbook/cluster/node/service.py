@@ -87,7 +87,7 @@ from raftbook.errors import (
 )
 from raftbook.formats.binary.orders import Submission
 from raftbook.records.feed import Feed
-from raftbook.records.history.messages import Settings as HistorySettings
+from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick

@@ -1,6 +1,6 @@
 """The history of an exchange: trades, fills, ended orders, transfers, payouts and candles, while there is room.
 
-A node hands the events of its log to a process of its own (process.py), which keeps them in an SQLite database and
+A node hands the events of its log to a process of its own (worker/), which keeps them in an SQLite database and
 answers questions. The database is derived from the log. It always has what happened up to one log index, so nodes that
 have come to the same index give the same answers.
 
@@ -13,11 +13,7 @@ have come to the same index give the same answers.
     conversion.py    the files of earlier releases
     store.py         the database
     ledger.py        the changes of an account's balances, and the balance after each
-    questions.py     what can be asked, and how it is found
-    confirmation.py  how much of a file belongs to this node's log
-    mending.py       fills a gap, in a copy of the file
-    limits.py        keeps the files within their limits
-    spool.py         messages that wait on the disk
-    messages.py      what a node and its process say to each other
-    process.py       the process
+    questions.py     what can be asked, and the answers
+    search/          finds the answers
+    worker/          the process
 """

@@ -21,8 +21,8 @@ from raftbook.cluster.node.service import NodeService
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event
-from raftbook.records.history.messages import Ask, Forget, Frames, Settings, decode_from_node, frame
 from raftbook.records.history.questions import Candles, Find, FindCandles, Page
+from raftbook.records.history.worker.messages import Ask, Forget, Frames, Settings, decode_from_node, frame
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.codes import ORDER_REPLACED

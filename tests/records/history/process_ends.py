@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from raftbook.records.history.messages import Answered, Ask, Frames, Settings, Told, decode_from_history, frame
-from raftbook.records.history.process import HistoryProcess
+from raftbook.records.history.worker.messages import Answered, Ask, Frames, Settings, Told, decode_from_history, frame
+from raftbook.records.history.worker.process import HistoryProcess
 
 if TYPE_CHECKING:
     from tests.records.history.played import Played

@@ -15,7 +15,18 @@ from raftbook.market_data.candles import without_details
 from raftbook.records.history import store as store_module
 from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.messages import (
+from raftbook.records.history.questions import (
+    Candles,
+    Find,
+    FindCandles,
+    FindChecksum,
+    FindExtent,
+    FindItems,
+    Items,
+    Page,
+)
+from raftbook.records.history.store import Store, compress, refusing_damage
+from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
     Ask,
@@ -31,17 +42,6 @@ from raftbook.records.history.messages import (
     Trouble,
     Witness,
 )
-from raftbook.records.history.questions import (
-    Candles,
-    Find,
-    FindCandles,
-    FindChecksum,
-    FindExtent,
-    FindItems,
-    Items,
-    Page,
-)
-from raftbook.records.history.store import Store, compress, refusing_damage
 from raftbook.vocabulary.event_bytes import encode_event
 from raftbook.vocabulary.types import DAY_NS
 from tests.records.history.earlier_file import write_earlier_file
@@ -66,7 +66,7 @@ def small_and_quick(monkeypatch):
     monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
     monkeypatch.setattr("raftbook.records.history.sections.BLOCKS_PER_SECTION", 16)
     for name in ("_WAIT_S", "_ASK_AGAIN_S", "_AWAIT_LOG_S", "_MEND_AGAIN_S", "_TIDY_AGAIN_S"):
-        monkeypatch.setattr(f"raftbook.records.history.process.{name}", 0.01)
+        monkeypatch.setattr(f"raftbook.records.history.worker.process.{name}", 0.01)
 
 
 @pytest.fixture(scope="module")
@@ -121,7 +121,7 @@ def test_what_a_restarted_node_tells_again_counts_once(tmp_path, played, peer):
 
 
 def test_many_questions_that_waited_are_answered_a_few_at_a_time(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.process._MOST_SEARCHES", 2)
+    monkeypatch.setattr("raftbook.records.history.worker.process._MOST_SEARCHES", 2)
     with history(tmp_path) as node:
         node.told(300, 300)
         missing = node.hear(Missing)
@@ -157,8 +157,8 @@ def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
             yield
         return reader.extent
 
-    monkeypatch.setattr("raftbook.records.history.process._MOST_SEARCHES", 1)
-    monkeypatch.setattr("raftbook.records.history.process.answer", endless)
+    monkeypatch.setattr("raftbook.records.history.worker.process._MOST_SEARCHES", 1)
+    monkeypatch.setattr("raftbook.records.history.worker.process.answer", endless)
     with history(tmp_path) as node:
         node.say(Ask(101, Find("trades", 1)))
         node.say(Ask(102, Find("fills", 1)))
@@ -209,7 +209,7 @@ def test_a_conversion_that_fails_holds_up_no_answer(tmp_path, played, peer, monk
 
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
     monkeypatch.setattr("raftbook.records.history.sections.add_section", fail)
-    monkeypatch.setattr("raftbook.records.history.process._TIDY_AGAIN_S", 3_600)
+    monkeypatch.setattr("raftbook.records.history.worker.process._TIDY_AGAIN_S", 3_600)
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
         assert "disk is full" in node.hear(Trouble).reason
@@ -399,7 +399,7 @@ def busy():
 
 
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.process._TURN_S", 0.0002)
+    monkeypatch.setattr("raftbook.records.history.worker.process._TURN_S", 0.0002)
     most_bytes = 400_000
     with history(tmp_path, most_bytes=most_bytes) as node:
         for index in range(0, 3_000, 10):
@@ -440,7 +440,7 @@ def whole(busy, tmp_path_factory):
 
 @pytest.mark.parametrize("case", ["full", "full and too long", "full with a gap", "new trades fit"])
 def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.limits.CONVERSION_STEP_BYTES", 0)
+    monkeypatch.setattr("raftbook.records.history.worker.limits.CONVERSION_STEP_BYTES", 0)
     per_block = len(busy.items()) // 2 - 10  # So a copy has many more fresh items for a while than the file has.
     monkeypatch.setattr("raftbook.records.history.conversion.ITEMS_PER_LARGE_BLOCK", per_block)
     monkeypatch.setattr("raftbook.records.history.questions.PAGE_ITEMS", 400)
@@ -486,7 +486,7 @@ def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monke
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
-    monkeypatch.setattr("raftbook.records.history.process._TURN_S", 60.0)
+    monkeypatch.setattr("raftbook.records.history.worker.process._TURN_S", 60.0)
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:
         node.say(told_of(played, 0, played.index))

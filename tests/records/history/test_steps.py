@@ -6,10 +6,10 @@ from contextlib import closing
 
 from msgspec.structs import replace
 
-from raftbook.records.history.confirmation import Doubt
-from raftbook.records.history.messages import Evidence, Found
 from raftbook.records.history.questions import Find, FindCandles
 from raftbook.records.history.store import Store
+from raftbook.records.history.worker.confirmation import Doubt
+from raftbook.records.history.worker.messages import Evidence, Found
 from raftbook.vocabulary.event_bytes import decode_trade
 from tests.engine.script_commands import parse_command
 from tests.records.history.played import Played

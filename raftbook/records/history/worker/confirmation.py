@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from itertools import islice
 
 from raftbook.records.history.items import place_of
-from raftbook.records.history.messages import Evidence, Found, Missing, Told, Witness
 from raftbook.records.history.store import Store
+from raftbook.records.history.worker.messages import Evidence, Found, Missing, Told, Witness
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, kind_of
 from raftbook.vocabulary.types import SECOND_NS

@@ -31,12 +31,14 @@ import msgspec
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.errors import SequenceGapError
-from raftbook.records.history.confirmation import Doubt
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
-from raftbook.records.history.limits import Limits
-from raftbook.records.history.mending import Mending
-from raftbook.records.history.messages import (
+from raftbook.records.history.questions import Items, Steps, answer
+from raftbook.records.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
+from raftbook.records.history.worker.confirmation import Doubt
+from raftbook.records.history.worker.limits import Limits
+from raftbook.records.history.worker.mending import Mending
+from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
     Ask,
@@ -58,9 +60,7 @@ from raftbook.records.history.messages import (
     encode,
     frame,
 )
-from raftbook.records.history.questions import Items, Steps, answer
-from raftbook.records.history.spool import Spool
-from raftbook.records.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
+from raftbook.records.history.worker.spool import Spool
 
 _COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20

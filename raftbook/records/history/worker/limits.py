@@ -6,8 +6,8 @@ import shutil
 from typing import Final, NamedTuple
 
 from raftbook.records.history.conversion import ADDED_PAGES
-from raftbook.records.history.messages import Settings
 from raftbook.records.history.store import CHECKPOINT_BYTES, Store
+from raftbook.records.history.worker.messages import Settings
 from raftbook.vocabulary.types import DAY_NS
 
 _MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
