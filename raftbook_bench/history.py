@@ -10,7 +10,8 @@ from random import Random
 from typing import Final
 
 from raftbook.records.history.items import ACCEPTED
-from raftbook.records.history.questions import Find, FindCandles, FindDays, FindEnds, Question, answer
+from raftbook.records.history.questions import Find, FindCandles, FindDays, FindEnds, Question
+from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain

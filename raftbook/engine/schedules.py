@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.calendar import Calendar
-from raftbook.engine.state.timetable import BATCH, CALM, END, PHASE, Step
+from raftbook.engine.state.timetable import BATCH, CALM, END, PHASE, ScheduleStep
 from raftbook.engine.trading.auction import has_work, uncross
 from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.engine.trading_status import change_status, named_book
@@ -92,7 +92,7 @@ def fault_of_schedule(schedule: Schedule, feature_level: int) -> str | None:
     return None
 
 
-def run_step(state: State, step: Step) -> None:
+def run_step(state: State, step: ScheduleStep) -> None:
     """Log time is that of the step."""
     book = state.books[step.symbol]
     calendar = book.calendar
@@ -137,7 +137,7 @@ def plan(state: State, book: OrderBook) -> None:
     state.timetable.set_step(book.symbol, next_step(book, state.journal.time))
 
 
-def next_step(book: OrderBook, time: int) -> Step | None:
+def next_step(book: OrderBook, time: int) -> ScheduleStep | None:
     """It leaves out the phases during a halt, and batches that would do nothing. So they need no entry."""
     calendar = book.calendar
     if calendar is None or book.phase == ENDED:
@@ -145,7 +145,7 @@ def next_step(book: OrderBook, time: int) -> Step | None:
     batch_at = _batch_at(book, calendar, time) if book.phase == AUCTION and has_work(book) else _NEVER
     times = [_phase_at(book, calendar), batch_at, _calm_at(book, calendar), _end_at(calendar)]
     first = min(times)
-    return None if first >= _NEVER else Step(first, book.place, _KINDS[times.index(first)], book.symbol)
+    return None if first >= _NEVER else ScheduleStep(first, book.place, _KINDS[times.index(first)], book.symbol)
 
 
 _KINDS: Final = [PHASE, BATCH, CALM, END]

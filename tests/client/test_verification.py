@@ -129,7 +129,7 @@ async def verified(url):
 
 @pytest.mark.parametrize("checksum_items", [1, 1_000])
 async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, checksum_items):
-    monkeypatch.setattr("raftbook.records.history.questions.CHECKSUM_ITEMS", checksum_items)
+    monkeypatch.setattr("raftbook.records.history.search.copies.CHECKSUM_ITEMS", checksum_items)
     url, services = three_nodes
     rewrite(services[0])  # It is packed differently.
     assert (await verified(url)).agree

@@ -35,7 +35,7 @@ from raftbook.cluster.member.replica import Replica, ReplicaObserver
 from raftbook.cluster.member.room import Room
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.guard import log_conflict
-from raftbook.cluster.replication.membership import Step, is_majority, next_step
+from raftbook.cluster.replication.membership import VoterStep, is_majority, next_step
 from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_id
 from raftbook.cluster.replication.network.messages import (
     CLUSTER_ID_VERSION,
@@ -195,7 +195,7 @@ class Member:
         self.releases: dict[str, Release] = {node_id: settings.release}
         """What each node ran when it was connected last."""
         self._members = members
-        self.next_voters = Step()
+        self.next_voters = VoterStep()
         """What this leader does next for the nodes that should vote, or waits for."""
         self.raft = RaftNode(
             node_id=node_id,
@@ -697,7 +697,7 @@ class Member:
         if nodes:
             # Those that were removed too, until they have read it.
             self.raft.observers = nodes
-        self.next_voters = Step()
+        self.next_voters = VoterStep()
         voters, wanted = self.raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
         if not wanted or not self._may_propose or not self.raft.may_propose_voters:
             return

@@ -86,7 +86,7 @@ class Follower(NamedTuple):
         return self.answers and self.is_trusted and self.has_room
 
 
-class Step(NamedTuple):
+class VoterStep(NamedTuple):
     """What a leader does next to get to the voters that are wanted. If it has to wait, `reason` says for what."""
 
     voters: Voters | None = None
@@ -97,7 +97,7 @@ class Step(NamedTuple):
     reason: str = ""
 
 
-def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: Mapping[str, Follower]) -> Step:
+def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: Mapping[str, Follower]) -> VoterStep:
     """By rules 1 and 5 to 7, from `voters`, the list in force. `followers` are those that are connected.
 
     First go voters that do not help. Then nodes get a vote, and only when all have theirs, the rest goes.
@@ -112,14 +112,14 @@ def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: M
     for node in (*idle, *able, *rest):
         changed = tuple(sorted({*voters} ^ {node}))
         if is_majority(changed, helping):
-            return Step(changed)
+            return VoterStep(changed)
     if missing:
         node = missing[0]
         needs_entry = _NO_TRUST in obstacles.values()
-        return Step(needs_entry=needs_entry, reason=f"{node} gets its vote when {obstacles[node] or _MORE_HELP}")
+        return VoterStep(needs_entry=needs_entry, reason=f"{node} gets its vote when {obstacles[node] or _MORE_HELP}")
     if surplus == [leader]:
-        return Step(hands_over=True, reason=f"{leader} loses its vote when another node leads")
-    return Step(reason=f"{surplus[0]} loses its vote when {_MORE_HELP}" if surplus else "")
+        return VoterStep(hands_over=True, reason=f"{leader} loses its vote when another node leads")
+    return VoterStep(reason=f"{surplus[0]} loses its vote when {_MORE_HELP}" if surplus else "")
 
 
 _MORE_HELP: Final = "more of the voters answer and have room on their disks"

@@ -18,7 +18,7 @@ CALM: Final = 3
 END: Final = 4
 
 
-class Step(NamedTuple):
+class ScheduleStep(NamedTuple):
     """Steps run in the order of these fields. `place` counts the instruments that were added before this one."""
 
     time: int
@@ -37,13 +37,13 @@ class Timetable:
     __slots__ = ("_sorted", "first", "is_used", "steps", "unpaid")
 
     def __init__(self) -> None:
-        self.steps: dict[str, Step] = {}
+        self.steps: dict[str, ScheduleStep] = {}
         self._sorted = SortedList()
-        self.first: Step | None = None
+        self.first: ScheduleStep | None = None
         self.unpaid: deque[OrderBook] = deque()
         self.is_used = False
 
-    def set_step(self, symbol: str, step: Step | None) -> None:
+    def set_step(self, symbol: str, step: ScheduleStep | None) -> None:
         """O(log instruments)."""
         before = self.steps.get(symbol)
         if before == step:

@@ -7,7 +7,8 @@ from functools import partial
 from typing import Final, TypeVar
 
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.questions import Question, answer
+from raftbook.records.history.questions import Question
+from raftbook.records.history.search.answering import answer
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Reader, Store
 from raftbook.state_machine import StateMachine

@@ -21,12 +21,12 @@ from raftbook.records.history.items import (
 )
 from raftbook.records.history.questions import (
     Acceptances,
-    Answer,
     Find,
     FindAcceptances,
     FindChanges,
     FindEnds,
     FindLastTrades,
+    FoundItem,
     Page,
     Question,
 )
@@ -158,11 +158,11 @@ async def last_change(reads: Reads, account: str) -> int:
     return max(times, default=0)
 
 
-async def _answers(reads: Reads, question: Question) -> list[Answer]:
+async def _answers(reads: Reads, question: Question) -> list[FoundItem]:
     return (await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
 
 
-def _ended(answer: Answer) -> KnownOrder:
+def _ended(answer: FoundItem) -> KnownOrder:
     end = ended_order_of(answer.item)
     return KnownOrder(decode_order(end.order), answer.note, end.timestamp, end.reason)
 

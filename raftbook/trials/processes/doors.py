@@ -17,7 +17,7 @@ from raftbook.formats.fix import kinds, orders, tags
 from raftbook.formats.fix.codec import Message, Outgoing, outgoing
 from raftbook.formats.json import command_to_json
 from raftbook.trials.processes.fix_client import FixClient
-from raftbook.trials.processes.ledger import Answer, Attempt, Ledger, Record
+from raftbook.trials.processes.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
 
@@ -224,9 +224,9 @@ class BinanceDoor(Door):
         )
         document = response.json()
         if response.is_success:
-            self.ledger.answered(attempt, Answer(True, document["orderId"], document["executedQty"]))
+            self.ledger.answered(attempt, DefiniteAnswer(True, document["orderId"], document["executedQty"]))
         elif document["code"] in self.REJECTED:
-            self.ledger.answered(attempt, Answer(False, None, None))
+            self.ledger.answered(attempt, DefiniteAnswer(False, None, None))
         elif document["code"] in self.NOT_TAKEN:
             attempt.outcome = "refused"
         elif document["code"] == self.LATE:
@@ -308,10 +308,10 @@ class FixDoor(Door):
         if message.kind == kinds.REJECT:
             attempt.outcome = "refused"
         elif message.kind == kinds.ORDER_CANCEL_REJECT or message.has(tags.ORD_REJ_REASON):
-            self.ledger.answered(attempt, Answer(False, None, None))
+            self.ledger.answered(attempt, DefiniteAnswer(False, None, None))
         else:  # The fills of a new order follow in reports of their own.
             log_index = int(message.text(tags.EXEC_ID).partition("-")[0])
-            self.ledger.answered(attempt, Answer(True, message.whole(tags.ORDER_ID), None, log_index=log_index))
+            self.ledger.answered(attempt, DefiniteAnswer(True, message.whole(tags.ORDER_ID), None, log_index=log_index))
 
     async def aclose(self) -> None:
         """Logs out, at another node if need be. Otherwise the cluster would log the end of the connection later."""

@@ -17,7 +17,7 @@ from raftbook.vocabulary.commands import Command
 Report = Mapping[str, Any]
 
 
-class Answer(NamedTuple):
+class DefiniteAnswer(NamedTuple):
     """The parts of a definite answer that the check needs. A door leaves out what it does not tell.
 
     `submission` is (origin, sequence). `fingerprint` is a hash of the whole report.
@@ -43,7 +43,7 @@ class Attempt:
     sent_at: float
     answered_at: float = 0.0
     outcome: Literal["definite", "refused", "unknown"] = "unknown"
-    answer: Answer | None = None
+    answer: DefiniteAnswer | None = None
     report: Report | None = None
 
 
@@ -103,18 +103,18 @@ class Ledger:
             self.trades += sum(event["event"] == "trade" for event in report["events"])
             self.answered(attempt, self.answer_of(report))
 
-    def answered(self, attempt: Attempt, answer: Answer) -> None:
+    def answered(self, attempt: Attempt, answer: DefiniteAnswer) -> None:
         attempt.outcome, attempt.answer, attempt.answered_at = "definite", answer, time.monotonic()
         self.outcomes["accepted" if answer.is_accepted else "rejected"] += 1
         if answer.log_index is not None and answer.log_index > self.last_index:
             self.last_index = answer.log_index
             self.growth_times.append(attempt.answered_at)
 
-    def answer_of(self, report: Report) -> Answer:
+    def answer_of(self, report: Report) -> DefiniteAnswer:
         """The first order of a list stands for it."""
         order = report.get("order") or next(iter(report.get("orders", ())), None) or {}
         whole = report if self._unknown_field is None else _without(self._unknown_field, report)
-        return Answer(
+        return DefiniteAnswer(
             report["status"] == "accepted",
             order.get("order_id"),
             order.get("filled_quantity"),

@@ -20,7 +20,7 @@ from raftbook.formats.fix.codec import Outgoing
 from raftbook.formats.json import Json, report_to_json
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.state_machine import StateMachine
-from raftbook.trials.processes.ledger import Answer, Attempt, Ledger, Record
+from raftbook.trials.processes.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import (
     AddInstrument,
@@ -144,7 +144,7 @@ class _Copy(NamedTuple):
     log_index: int
     timestamp: int
     not_after: int | None
-    answer: Answer
+    answer: DefiniteAnswer
 
 
 class _Check:
@@ -272,7 +272,7 @@ def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
     return len(others) <= nodes.count(None)
 
 
-def _tells_of(attempt: Attempt, answer: Answer, copy: _Copy) -> bool:
+def _tells_of(attempt: Attempt, answer: DefiniteAnswer, copy: _Copy) -> bool:
     if answer.submission is not None:
         return answer == copy.answer
     # The door tells only what became of the order.

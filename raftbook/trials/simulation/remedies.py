@@ -21,7 +21,7 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.elections import Standing
 from raftbook.cluster.replication.guard import Comparison, Mismatch, Verified
 from raftbook.cluster.replication.journal import Journal, ListedVoters
-from raftbook.cluster.replication.membership import Follower, Step, Voters, encode_voters
+from raftbook.cluster.replication.membership import Follower, Voters, VoterStep, encode_voters
 from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.outbox import Outbox
 from raftbook.cluster.replication.raft_core import RaftCore
@@ -320,10 +320,10 @@ def _propose_any(_: Any, node: RaftNode, voters: Voters) -> int:
 
 
 @_remedy("the voters change one by one", OWN, member, "next_step", _propose_any)
-def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> Step:
+def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> VoterStep:
     """All changes of the voters in one entry."""
-    step: Step = next_step(leader, voters, wanted, followers)
-    return step if step.voters is None else Step(tuple(sorted({*wanted, leader})))
+    step: VoterStep = next_step(leader, voters, wanted, followers)
+    return step if step.voters is None else VoterStep(tuple(sorted({*wanted, leader})))
 
 
 @_remedy("a node gets its vote last", OWN, member, "next_step")

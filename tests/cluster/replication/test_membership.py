@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from raftbook.cluster.replication.membership import (
     VOTERS_COMMAND,
     Follower,
-    Step,
+    VoterStep,
     decode_voters,
     encode_voters,
     is_majority,
@@ -46,67 +46,69 @@ class TestNextStep:
     @pytest.mark.parametrize(
         ("why", "voters", "wanted", "followers", "step"),
         [
-            ("all is as wanted", "123", "123", {2: ABLE, 3: SILENT}, Step()),
-            ("one gets its vote", "123", "1234", {2: ABLE, 3: ABLE, 4: ABLE}, Step("1234")),
-            ("one after the other", "123", "12345", {2: ABLE, 3: ABLE, 4: ABLE, 5: ABLE}, Step("1234")),
-            ("who is able comes first", "123", "12345", {2: ABLE, 3: ABLE, 4: EMPTY, 5: ABLE}, Step("1235")),
+            ("all is as wanted", "123", "123", {2: ABLE, 3: SILENT}, VoterStep()),
+            ("one gets its vote", "123", "1234", {2: ABLE, 3: ABLE, 4: ABLE}, VoterStep("1234")),
+            ("one after the other", "123", "12345", {2: ABLE, 3: ABLE, 4: ABLE, 5: ABLE}, VoterStep("1234")),
+            ("who is able comes first", "123", "12345", {2: ABLE, 3: ABLE, 4: EMPTY, 5: ABLE}, VoterStep("1235")),
             (
                 "it has to catch up",
                 "123",
                 "1234",
                 {2: ABLE, 3: ABLE, 4: EMPTY},
-                Step(reason="n4 gets its vote when it has caught up; it lacks 12,345 entries of the log"),
+                VoterStep(reason="n4 gets its vote when it has caught up; it lacks 12,345 entries of the log"),
             ),
             (
                 "its disk may have forgotten something",
                 "123",
                 "1234",
                 {2: ABLE, 3: ABLE, 4: NEARLY},
-                Step(needs_entry=True, reason="n4 gets its vote when it has caught up and its disk can be trusted"),
+                VoterStep(
+                    needs_entry=True, reason="n4 gets its vote when it has caught up and its disk can be trusted"
+                ),
             ),
-            ("it does not answer", "1", "12", {2: SILENT}, Step(reason="n2 gets its vote when it answers")),
-            ("it is away", "1", "12", {}, Step(reason="n2 gets its vote when it is connected to the leader")),
+            ("it does not answer", "1", "12", {2: SILENT}, VoterStep(reason="n2 gets its vote when it answers")),
+            ("it is away", "1", "12", {}, VoterStep(reason="n2 gets its vote when it is connected to the leader")),
             (
                 "of four, three must answer",
                 "123",
                 "1234",
                 {2: SILENT, 3: SILENT, 4: ABLE},
-                Step(reason=f"n4 gets its vote when {MORE_HELP}"),
+                VoterStep(reason=f"n4 gets its vote when {MORE_HELP}"),
             ),
-            ("with one that is away, four are enough", "123", "1234", {2: ABLE, 4: ABLE}, Step("1234")),
-            ("one loses its vote", "123", "12", {2: ABLE, 3: ABLE}, Step("12")),
-            ("who is dead goes before another comes", "123", "124", {2: ABLE, 4: ABLE}, Step("12")),
-            ("who lives goes after it", "123", "124", {2: ABLE, 3: ABLE, 4: ABLE}, Step("1234")),
+            ("with one that is away, four are enough", "123", "1234", {2: ABLE, 4: ABLE}, VoterStep("1234")),
+            ("one loses its vote", "123", "12", {2: ABLE, 3: ABLE}, VoterStep("12")),
+            ("who is dead goes before another comes", "123", "124", {2: ABLE, 4: ABLE}, VoterStep("12")),
+            ("who lives goes after it", "123", "124", {2: ABLE, 3: ABLE, 4: ABLE}, VoterStep("1234")),
             (
                 "and waits for it",
                 "123",
                 "124",
                 {2: ABLE, 3: ABLE},
-                Step(reason="n4 gets its vote when it is connected to the leader"),
+                VoterStep(reason="n4 gets its vote when it is connected to the leader"),
             ),
             (
                 "two are left, and both must answer",
                 "123",
                 "12",
                 {3: ABLE},
-                Step(reason=f"n3 loses its vote when {MORE_HELP}"),
+                VoterStep(reason=f"n3 loses its vote when {MORE_HELP}"),
             ),
             (
                 "a full disk takes no entries",
                 "123",
                 "12",
                 {2: FULL, 3: ABLE},
-                Step(reason=f"n3 loses its vote when {MORE_HELP}"),
+                VoterStep(reason=f"n3 loses its vote when {MORE_HELP}"),
             ),
-            ("who is full goes before another", "123", "124", {2: ABLE, 3: FULL, 4: ABLE}, Step("12")),
-            ("and gets no vote", "1", "12", {2: FULL}, Step(reason="n2 gets its vote when its disk has room")),
-            ("the others go before the leader", "1234", "34", {2: ABLE, 3: ABLE, 4: ABLE}, Step("134")),
+            ("who is full goes before another", "123", "124", {2: ABLE, 3: FULL, 4: ABLE}, VoterStep("12")),
+            ("and gets no vote", "1", "12", {2: FULL}, VoterStep(reason="n2 gets its vote when its disk has room")),
+            ("the others go before the leader", "1234", "34", {2: ABLE, 3: ABLE, 4: ABLE}, VoterStep("134")),
             (
                 "the leader does not remove itself",
                 "123",
                 "23",
                 {2: ABLE, 3: ABLE},
-                Step(hands_over=True, reason="n1 loses its vote when another node leads"),
+                VoterStep(hands_over=True, reason="n1 loses its vote when another node leads"),
             ),
         ],
     )
@@ -191,7 +193,7 @@ def change(cluster: SimulatedCluster, numbers: str) -> SimulatedNode:
         elif step.reason and leader.raft.in_flight == 0:
             # An observer's disk is trusted after an entry that was committed without its help.
             leader.propose(b"tick")
-        return step == Step()
+        return step == VoterStep()
 
     cluster.wait(is_done, timeout_s=30.0)
     return cluster.wait_for_leader()

@@ -15,13 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftbook.market_data.candles import without_details
-from raftbook.records.history import questions, sections
+from raftbook.records.history import sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.items import ACCEPTED, place_of
 from raftbook.records.history.questions import (
     CLOSES,
     TAKER,
-    Answer,
     Find,
     FindAcceptances,
     FindAggregates,
@@ -31,8 +30,10 @@ from raftbook.records.history.questions import (
     FindEnds,
     FindItems,
     FindWindows,
-    answer,
+    FoundItem,
 )
+from raftbook.records.history.search import copies
+from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store, decompress
 from raftbook.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
@@ -90,9 +91,9 @@ class Oracle:
     def accepted_at(self, order_id: int) -> int:
         return max((time for first, time in self.marks if first <= order_id), default=0)
 
-    def find(self, question: Find) -> list[Answer]:
+    def find(self, question: Find) -> list[FoundItem]:
         found = [
-            Answer(item, note)
+            FoundItem(item, note)
             for item, fields in self.items
             for note in self._notes(fields, question)
             if question.from_time <= place_of(item).timestamp < question.to_time
@@ -124,7 +125,7 @@ class Oracle:
                 yield 0
 
 
-def all_pages(store: Store, question: Find) -> list[Answer]:
+def all_pages(store: Store, question: Find) -> list[FoundItem]:
     found = []
     while (page := answered(store, question)).cursor is not None:
         found += page.answers
@@ -442,7 +443,7 @@ def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
     blocks, instructions = [], []
     inflate = store_module.inflate
     with closing(store.connect()) as reader, monkeypatch.context() as patch:
-        for module in (questions, store_module):
+        for module in (copies, store_module):
             patch.setattr(module, "inflate", lambda raw: blocks.append(None) or inflate(raw))
         reader.connection.set_progress_handler(lambda: instructions.append(None), 1)
         for _ in answer(reader, question):

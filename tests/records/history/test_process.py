@@ -248,7 +248,7 @@ def test_a_damaged_page_leaves_a_gap_and_costs_nothing_else(tmp_path, played):
 
 @pytest.mark.parametrize("gap", [Span(0, 200), Span(100, 200), Span(100, 300)])
 def test_a_gap_is_asked_for_until_it_is_filled_and_nothing_counts_twice(tmp_path, played, peer, gap, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.questions.PAGE_ITEMS", 7)
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 7)
     with history(tmp_path) as node:
         node.say(told_of(played, 0, gap.after))
         node.say(told_of(played, gap.up_to, played.index))
@@ -281,7 +281,7 @@ def test_two_nodes_that_each_have_a_part_of_a_gap_fill_it(tmp_path, played, peer
 
 
 def test_what_came_of_a_gap_is_kept_if_the_other_node_stops(tmp_path, played, peer, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.questions.PAGE_ITEMS", 50)
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 50)
     with history(tmp_path) as node:
         node.say(told_of(played, 200, played.index))
         refuse(node, node.hear(Missing))
@@ -443,7 +443,7 @@ def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, who
     monkeypatch.setattr("raftbook.records.history.worker.limits.CONVERSION_STEP_BYTES", 0)
     per_block = len(busy.items()) // 2 - 10  # So a copy has many more fresh items for a while than the file has.
     monkeypatch.setattr("raftbook.records.history.conversion.ITEMS_PER_LARGE_BLOCK", per_block)
-    monkeypatch.setattr("raftbook.records.history.questions.PAGE_ITEMS", 400)
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 400)
     path, end = tmp_path / HISTORY_NAME, busy.index - 300 * (case == "new trades fit")
     write_earlier_file(path, busy.items(end), end, items_per_block=per_block)
     most_bytes = path.stat().st_size * (2 if case == "new trades fit" else 1)

@@ -340,7 +340,7 @@ def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
 
 @pytest.mark.parametrize("most_items", [50, 100_000])
 def test_a_checksum_is_that_of_the_items_however_they_are_packed(store, played, monkeypatch, most_items):
-    monkeypatch.setattr("raftbook.records.history.questions.CHECKSUM_ITEMS", most_items)
+    monkeypatch.setattr("raftbook.records.history.search.copies.CHECKSUM_ITEMS", most_items)
     told = played.told.values()
     items = [item for one in told for item in items_of(one.events, one.event_count, one.filled, one.filled_count)]
     for after, up_to in ((0, played.index), (0, 1), *((at, at + 40) for at in range(840, 860))):
@@ -378,7 +378,7 @@ def test_a_node_that_gets_the_items_of_another_one_gives_the_same_answers(
     tmp_path, store, played, monkeypatch, page_items
 ):
     """Some entries have more items than the smaller page."""
-    monkeypatch.setattr("raftbook.records.history.questions.PAGE_ITEMS", page_items)
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", page_items)
     other = Store(tmp_path / "other.sqlite", is_durable=False)
     for index in range(1, 301):
         take_in(other, index, played.told[index])

@@ -13,7 +13,7 @@ from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.formats.json import report_to_json
 from raftbook.state_machine import StateMachine
 from raftbook.trials.processes import ledger
-from raftbook.trials.processes.ledger import Answer, Attempt, Ledger, Record
+from raftbook.trials.processes.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.trials.processes.local_cluster import ACME
 from raftbook.trials.processes.log_check import _Copy, _may_outlive, check_logs, reports_of
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
@@ -139,12 +139,12 @@ def test_a_field_that_earlier_releases_do_not_tell_is_ignored_only_on_request(ru
 @pytest.mark.parametrize(
     ("answer", "is_true"),
     [
-        (Answer(True, 1, "0"), True),
-        (Answer(True, 7, "0"), False),
-        (Answer(True, 1, "1"), False),
-        (Answer(False, None, None), False),
-        (Answer(True, 1, None, log_index=2), True),
-        (Answer(True, 1, None, log_index=3), False),
+        (DefiniteAnswer(True, 1, "0"), True),
+        (DefiniteAnswer(True, 7, "0"), False),
+        (DefiniteAnswer(True, 1, "1"), False),
+        (DefiniteAnswer(False, None, None), False),
+        (DefiniteAnswer(True, 1, None, log_index=2), True),
+        (DefiniteAnswer(True, 1, None, log_index=3), False),
     ],
 )
 def test_an_answer_of_a_door_that_tells_no_place_in_the_log(run, answer, is_true):

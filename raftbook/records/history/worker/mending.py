@@ -10,7 +10,7 @@ from contextlib import closing
 
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
-from raftbook.records.history.questions import page_of_items
+from raftbook.records.history.search.copies import page_of_items
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Missing
 

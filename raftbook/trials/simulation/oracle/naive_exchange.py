@@ -42,7 +42,13 @@ from raftbook.trials.simulation.oracle.naive_records import (
     refuse_unless,
     value_of,
 )
-from raftbook.trials.simulation.oracle.naive_schedules import Step, next_step, set_schedule, take_step, times_of_steps
+from raftbook.trials.simulation.oracle.naive_schedules import (
+    StepKind,
+    next_step,
+    set_schedule,
+    take_step,
+    times_of_steps,
+)
 from raftbook.trials.simulation.oracle.naive_sessions import NaiveSessions
 from raftbook.trials.simulation.oracle.naive_terms import (
     SIZES,
@@ -93,7 +99,7 @@ class NaiveExchange(FundedRecords):
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self.sessions = NaiveSessions(self)
-        self.steps_taken: Counter[Step] = Counter()
+        self.steps_taken: Counter[StepKind] = Counter()
         self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
         self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
         """Refused orders, why, and until when they are remembered; the oldest first."""
@@ -149,7 +155,7 @@ class NaiveExchange(FundedRecords):
             self._refusals.remove(refusal)
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
-            if step is not Step.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
+            if step is not StepKind.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
                 self._expire(self.time - 1)
             take_step(self, book, step)
             self.steps_taken[step] += 1

@@ -14,7 +14,7 @@ from raftbook.vocabulary.records import Schedule
 from raftbook.vocabulary.types import EventKind, Reason, TradingStatus
 
 
-class Step(IntEnum):
+class StepKind(IntEnum):
     """In the sequence in which steps of one time run."""
 
     PHASE = auto()
@@ -41,7 +41,7 @@ def set_schedule(records: NaiveRecords, book: NaiveBook, command: SetSchedule) -
     book.schedule = schedule
     records.tell_of(command.symbol, ScheduleEvent, EventKind.SCHEDULE_CHANGED, schedule)
     if is_over:
-        take_step(records, book, Step.END_TIME)
+        take_step(records, book, StepKind.END_TIME)
         return
     if phases:
         book.is_halted_in_volatility = False
@@ -50,10 +50,10 @@ def set_schedule(records: NaiveRecords, book: NaiveBook, command: SetSchedule) -
             _begin_phase(records, book)
             run_queue(records, book)
     if (end := _end_of_volatility_auction(book)) is not None and end <= records.time:
-        take_step(records, book, Step.END_OF_VOLATILITY_AUCTION)
+        take_step(records, book, StepKind.END_OF_VOLATILITY_AUCTION)
 
 
-def next_step(records: NaiveRecords) -> tuple[int, Step, NaiveBook] | None:
+def next_step(records: NaiveRecords) -> tuple[int, StepKind, NaiveBook] | None:
     """Of all instruments, with its time."""
     steps = [(time, step, book) for book in records.books.values() for time, step in sorted(_steps_of(book))]
     return min((step for step in steps if step[0] <= LARGEST), key=lambda step: step[0], default=None)
@@ -65,21 +65,21 @@ def times_of_steps(records: NaiveRecords) -> list[int]:
         time
         for book in records.books.values()
         for time, step in _steps_of(book)
-        if time <= LARGEST and (step is not Step.PHASE or book.status is not TradingStatus.HALTED)
+        if time <= LARGEST and (step is not StepKind.PHASE or book.status is not TradingStatus.HALTED)
     ]
 
 
-def _steps_of(book: NaiveBook) -> list[tuple[int, Step]]:
+def _steps_of(book: NaiveBook) -> list[tuple[int, StepKind]]:
     """The next one of each kind."""
     schedule = book.schedule
     if book.status is TradingStatus.ENDED:
         return []
-    times = {Step.END_OF_VOLATILITY_AUCTION: _end_of_volatility_auction(book), Step.END_TIME: schedule.end_time}
+    times = {StepKind.END_OF_VOLATILITY_AUCTION: _end_of_volatility_auction(book), StepKind.END_TIME: schedule.end_time}
     if schedule.phases is not None:
-        times[Step.PHASE] = calendar.reached_at(schedule, calendar.phase_after(schedule, book.phase))
+        times[StepKind.PHASE] = calendar.reached_at(schedule, calendar.phase_after(schedule, book.phase))
         every_s = calendar.phase_at(schedule, book.phase).every_s
         if every_s is not None and book.status is TradingStatus.AUCTION and has_work(book):
-            times[Step.BATCH] = calendar.batch_after(schedule, every_s, book.stepped_until)
+            times[StepKind.BATCH] = calendar.batch_after(schedule, every_s, book.stepped_until)
     return [(time, step) for step, time in times.items() if time is not None]
 
 
@@ -90,18 +90,18 @@ def _end_of_volatility_auction(book: NaiveBook) -> int | None:
     return book.volatile_since + duration_s * calendar.SECOND
 
 
-def take_step(records: NaiveRecords, book: NaiveBook, step: Step) -> None:
+def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
     """Log time is the time of the step."""
     book.stepped_until = records.time
     match step:
-        case Step.PHASE:
+        case StepKind.PHASE:
             book.phase = calendar.phase_after(book.schedule, book.phase)
             _begin_phase(records, book)
-        case Step.BATCH if has_work(book):
+        case StepKind.BATCH if has_work(book):
             uncross(records, book)
-        case Step.END_OF_VOLATILITY_AUCTION:
+        case StepKind.END_OF_VOLATILITY_AUCTION:
             set_status(records, book, TradingStatus.TRADING, Reason.SCHEDULE)
-        case Step.END_TIME:
+        case StepKind.END_TIME:
             if book.status is TradingStatus.AUCTION:
                 uncross(records, book)
             set_status(records, book, TradingStatus.ENDED, Reason.SCHEDULE)

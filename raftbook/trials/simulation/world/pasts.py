@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
 
-from raftbook.records.history.questions import Find, FindCandles, FindItems, Question, answer
+from raftbook.records.history.questions import Find, FindCandles, FindItems, Question
+from raftbook.records.history.search.answering import answer
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store, decompress
 from raftbook.vocabulary.execution import EntryResult

@@ -9,13 +9,7 @@ from raftbook.formats.json import Json, decimal_text
 from raftbook.market_data.aggregates import Aggregate, aggregates_of
 from raftbook.queries.markets import depth_of, kept_trades, last_price_of, recent_trades, status_of, ticker_of
 from raftbook.queries.venue import assets_of, feature_level_of, instruments_of
-from raftbook.records.history.questions import (
-    Aggregates,
-    Answer,
-    Find,
-    FindAggregates,
-    Page,
-)
+from raftbook.records.history.questions import Aggregates, Find, FindAggregates, FoundItem, Page
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common import market_shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, matching, no_such_symbol
@@ -228,7 +222,7 @@ def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate]
 
 async def find_trades(
     call: Call, what: Literal["trades", "fills"], accounts: tuple[str, ...] | None = None
-) -> list[Answer]:
+) -> list[FoundItem]:
     """Oldest first: from an id or a time on or of an order, or else the latest."""
     order_id, from_id = call.values.get("orderId"), call.values.get("fromId")
     newest_first = order_id is None and from_id is None and call.values.get("startTime") is None

@@ -27,10 +27,10 @@ from raftbook.records.history.questions import (
     FindChecksum,
     FindExtent,
     FindLedger,
+    FoundItem,
     Lines,
     Page,
 )
-from raftbook.records.history.questions import Answer as Found
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.reads import Reads
@@ -87,7 +87,7 @@ async def answer_from_history(
     desk: NodeDesk,
     query: Query,
     what: _What,
-    write: Callable[[Found], object],
+    write: Callable[[FoundItem], object],
     **conditions: Any,
 ) -> Answer:
     """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
@@ -251,7 +251,7 @@ def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holding
     return Holdings(state.index, balances_of(state, account, asset), instruments_of(state), assets_of(state))
 
 
-def fill_document(answer: Found, reads: Reads) -> Json:
+def fill_document(answer: FoundItem, reads: Reads) -> Json:
     """One side of a trade, as the owner of the order sees it."""
     trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
     instrument = instruments_of(reads.state)[trade.symbol]

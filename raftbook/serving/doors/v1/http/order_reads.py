@@ -20,7 +20,7 @@ from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
 from raftbook.records.history.items import ended_order_of
-from raftbook.records.history.questions import Answer as Found
+from raftbook.records.history.questions import FoundItem
 from raftbook.serving.desk.disclosure import is_own
 from raftbook.serving.desk.report_warnings import warning_of_list
 from raftbook.serving.doors.callers import caller_of
@@ -182,7 +182,7 @@ class OrderReadHandlers(Handlers):
             self._desk, query, "orders", self._ended_text, accounts=accounts, side=side, statuses=statuses
         )
 
-    def _ended_text(self, answer: Found) -> Raw:
+    def _ended_text(self, answer: FoundItem) -> Raw:
         ended = ended_order_of(answer.item)
         order = order_text(bytes(ended.order), instruments_of(self._reads.state))
         accepted = b',"accepted_at":%d' % answer.note if answer.note else b""

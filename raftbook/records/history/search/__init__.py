@@ -1,0 +1,13 @@
+"""Finds the answers to the questions in questions.py.
+
+The index (sections.py) names the blocks that have answers, so a search reads hardly any others. It yields now and then,
+so that other searches have their turn.
+
+    blocks.py     which blocks a search reads
+    filters.py    which of their items a question wants
+    orders.py     the past of given orders
+    pages.py      pages of items and of ledger lines
+    candles.py    aggregates, candles and the figures of tickers
+    copies.py     items and checksums for other nodes
+    answering.py  gives each question to its search
+"""

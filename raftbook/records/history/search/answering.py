@@ -1,0 +1,64 @@
+"""Gives each question to its search."""
+
+from __future__ import annotations
+
+from raftbook.records.history.questions import (
+    Find,
+    FindAcceptances,
+    FindAggregates,
+    FindBalances,
+    FindCandles,
+    FindChanges,
+    FindChecksum,
+    FindDays,
+    FindEnds,
+    FindExtent,
+    FindFees,
+    FindItems,
+    FindLastTrades,
+    FindLedger,
+    FindWindows,
+    Question,
+)
+from raftbook.records.history.search.blocks import Steps
+from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
+from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
+from raftbook.records.history.search.orders import find_acceptances, find_changes, find_ends, find_last_trades
+from raftbook.records.history.search.pages import find_balances, find_fees, find_ledger, find_page
+from raftbook.records.history.store import Reader
+
+
+def answer(reader: Reader, question: Question) -> Steps[object]:
+    """Search in the history as `reader` sees it."""
+    match question:
+        case Find():
+            steps: Steps[object] = find_page(reader, question)
+        case FindLedger():
+            steps = find_ledger(reader, question)
+        case FindBalances():
+            steps = find_balances(reader, question)
+        case FindFees():
+            steps = find_fees(reader)
+        case FindCandles():
+            steps = find_candles(reader, question)
+        case FindWindows():
+            steps = find_windows(reader, question)
+        case FindAggregates():
+            steps = find_aggregates(reader, question)
+        case FindDays():
+            steps = find_days(reader, question)
+        case FindAcceptances():
+            steps = find_acceptances(reader, question)
+        case FindEnds():
+            steps = find_ends(reader, question)
+        case FindChanges():
+            steps = find_changes(reader, question)
+        case FindLastTrades():
+            steps = find_last_trades(reader, question)
+        case FindItems():
+            steps = find_items(reader, question)
+        case FindChecksum():
+            steps = find_checksum(reader, question)
+        case FindExtent():
+            steps = find_extent(reader)
+    return steps

@@ -1,0 +1,130 @@
+"""Finds the blocks that a search must read, and reads them in pieces."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from itertools import chain
+from sqlite3 import Connection
+from typing import Final, TypeVar
+
+from raftbook.records.history.conversion import large_blocks_with
+from raftbook.records.history.postings import (
+    ANYBODY,
+    LISTS,
+    PAYOUTS,
+    SETTLED,
+    TRADES,
+    TRANSFERS,
+    class_of_ends,
+    name_key,
+)
+from raftbook.records.history.questions import Find
+from raftbook.records.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
+from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
+
+_T = TypeVar("_T")
+Steps = Generator[None, None, _T]
+"""A search, which returns its answer at the end."""
+_ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
+
+
+def block_range(connection: Connection, question: Find) -> Blocks:
+    """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
+
+    def block_at(column: str, least: int) -> int | None:
+        """The first block with this value or a higher one."""
+        sql = f"SELECT number FROM blocks WHERE {column} >= ? ORDER BY {column}, number LIMIT 1"  # noqa: S608
+        found = connection.execute(sql, (least,)).fetchone()
+        return None if found is None else int(found[0])
+
+    first: list[int | None] = [0]
+    last: list[int | None] = []
+    if question.from_time:
+        first.append(block_at("last_time", question.from_time))
+    if question.from_trade_id:
+        first.append(block_at("last_trade_id", question.from_trade_id))
+    if question.from_list_id:
+        first.append(block_of_order(connection, question.from_list_id))
+    if question.to_time != MAX_INTEGER:
+        last.append(block_at("last_time", question.to_time))
+    if question.cursor is not None and question.newest_first:
+        last.append(block_at("last_index", question.cursor[0] + 1))
+    elif question.cursor is not None:
+        first.append(block_at("last_index", question.cursor[0]))
+    return Blocks(
+        max(MAX_INTEGER if number is None else number for number in first),
+        min((number for number in last if number is not None), default=MAX_INTEGER),
+        question.newest_first,
+    )
+
+
+def block_of_order(connection: Connection, order_id: int) -> int:
+    """The block that says when the order was accepted, or one before it."""
+    sql = "SELECT number FROM blocks WHERE first_order_id <= ? ORDER BY first_order_id DESC LIMIT 1"
+    found = connection.execute(sql, (order_id,)).fetchone()
+    return 0 if found is None else int(found[0])
+
+
+def _wanted(question: Find) -> Wanted:
+    names = (ANYBODY,) if question.accounts is None else question.accounts
+    if question.what == "transfers":
+        return Wanted(names, None, (TRANSFERS,))
+    classes = {"lists": [LISTS], "settlements": [PAYOUTS]}.get(question.what, [TRADES, SETTLED])
+    if question.what == "orders":
+        statuses = _ENDED if question.statuses is None else question.statuses
+        sides = Side if question.side is None else (question.side,)
+        classes = [class_of_ends(status, side) for status in statuses for side in sides]
+    return Wanted(names, None if question.symbol is None else {name_key(question.symbol)}, classes)
+
+
+def _block_numbers(reader: Reader, question: Find, within: Blocks) -> Iterator[int]:
+    """The blocks that can have answers."""
+    connection = reader.connection
+    if question.order_id is None:
+        small = blocks_with(connection, reader.newest, _wanted(question), within)
+    else:
+        accepted_in = block_of_order(connection, question.order_id)
+        within = within._replace(first=max(within.first, accepted_in))
+        small = blocks_of_order(connection, reader.newest, question.order_id, accepted_in, within)
+    if not reader.has_large_blocks:
+        return small
+    large = large_blocks_with(connection, _names(question), within)
+    return chain(small, large) if within.newest_first else chain(large, small)
+
+
+def pieces_for(reader: Reader, question: Find) -> Iterator[list[bytes]]:
+    """All items that can be wanted, in the order of the question. Those of a piece are in log order."""
+    within, parts = block_range(reader.connection, question), needles_of(question)
+    has_fresh = within.last == MAX_INTEGER
+    if has_fresh and question.newest_first:
+        yield read_fresh(reader.connection, parts)
+    for number in _block_numbers(reader, question, within):
+        yield read_block(reader.connection, number, parts)
+    if has_fresh and not question.newest_first:
+        yield read_fresh(reader.connection, parts)
+
+
+def _names(question: Find) -> Sequence[str] | None:
+    """The names of which one occurs in every wanted item. None if the question names nothing."""
+    if question.accounts is not None:
+        return question.accounts
+    return None if question.symbol is None else (question.symbol,)
+
+
+def needles_of(question: Find) -> list[bytes] | None:
+    """The bytes to search for. One of them occurs in every wanted item, and in the end of a wanted fill's order."""
+    values = _names(question) if question.order_id is None else (question.order_id,)
+    return None if values is None else [*map(encode_plain, values)]
+
+
+def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
+    """The items that may be about an order, without those in large blocks. `fresh` are those in no block."""
+    connection = reader.connection
+    accepted_in = block_of_order(connection, order_id)
+    numbers = blocks_of_order(
+        connection, reader.newest, order_id, accepted_in, Blocks(accepted_in, MAX_INTEGER, newest_first)
+    )
+    blocks = (read_block(connection, number, [encode_plain(order_id)]) for number in numbers)
+    return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])

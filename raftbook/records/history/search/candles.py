@@ -1,0 +1,213 @@
+"""Finds sums of trades: aggregates, candles, and the figures of days and of windows of time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import reduce
+from itertools import chain, islice
+from sqlite3 import Connection
+from typing import Final, TypeVar
+
+import msgspec
+
+from raftbook.market_data.aggregates import aggregates_of, joined_aggregates
+from raftbook.market_data.candles import (
+    CANDLE_INTERVALS,
+    MINUTE_NS,
+    SECOND_NS,
+    Candle,
+    Interval,
+    in_intervals,
+    interval_in,
+    joined,
+    kept_parts,
+    of_length,
+)
+from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.items import place_of
+from raftbook.records.history.questions import (
+    LAST_MIDNIGHT,
+    Aggregates,
+    Candles,
+    Days,
+    Find,
+    FindAggregates,
+    FindCandles,
+    FindDays,
+    FindWindows,
+    Windows,
+)
+from raftbook.records.history.search.blocks import Steps, pieces_for
+from raftbook.records.history.search.filters import trades_in
+from raftbook.records.history.search.pages import find_page
+from raftbook.records.history.store import CANDLES_BETWEEN, Reader, candle_from, read_block, read_fresh
+from raftbook.vocabulary.codes import TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, of_kind
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
+
+_T = TypeVar("_T")
+_MINUTE, _DAY = CANDLE_INTERVALS["1m"], CANDLE_INTERVALS["1d"]
+_CANDLES_AT_ONCE: Final = 20
+
+
+def _sums(
+    reader: Reader, trades: Find, sums_of: Callable[[Iterable[Trade]], list[_T]], join: Callable[[_T, _T], _T | None]
+) -> Steps[list[_T]]:
+    """Up to `limit` whole sums of these trades, oldest first. `join` joins two sums if they are parts of one.
+
+    O(trades in the sums).
+    """
+    found: list[_T] = []
+    for items in pieces_for(reader, trades):
+        sums = sums_of(
+            trade for _, _, trade in trades_in(items, trades) if trades.from_time <= trade.timestamp < trades.to_time
+        )
+        if trades.newest_first:
+            sums.reverse()
+        if found and sums:
+            whole = join(sums[0], found[-1]) if trades.newest_first else join(found[-1], sums[0])
+            if whole is not None:
+                found.pop()
+                sums[0] = whole
+        found += sums
+        if len(found) > trades.limit:
+            break
+        yield
+    del found[trades.limit :]
+    return found[::-1] if trades.newest_first else found
+
+
+def find_aggregates(reader: Reader, question: FindAggregates) -> Steps[Aggregates]:
+    """It begins one trade earlier. That shows whether the first wanted trade continues an aggregate."""
+    trades = Find(
+        "trades",
+        question.limit + 1,
+        symbol=question.symbol,
+        from_trade_id=max(0, question.from_trade_id - 1),
+        from_time=question.from_time,
+        to_time=question.to_time,
+        newest_first=question.is_latest,
+    )
+    found = yield from _sums(reader, trades, aggregates_of, joined_aggregates)
+    wanted = [one for one in found if one.first_trade_id >= question.from_trade_id]
+    return Aggregates(wanted[-question.limit :] if question.is_latest else wanted[: question.limit])
+
+
+class _Stored:
+    """The candles of blocks, and of what is in no block yet."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._fresh = minutes_of(map(decode_trade, of_kind(read_fresh(connection), TRADE)))
+
+    def parts(
+        self, symbol: str, length: int, first: int, before: int, *, newest_first: bool = False
+    ) -> Iterator[Candle]:
+        """The kept candles that begin from `first` on and before `before`. The newest may come in two parts."""
+        fresh = [candle for candle in of_length(self._fresh.get(symbol, ()), length) if first <= candle.start < before]
+        sql = f"{CANDLES_BETWEEN} {'DESC' if newest_first else 'ASC'}"
+        stored = map(candle_from, self._connection.execute(sql, (symbol, length, first, before)))
+        return chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
+
+    def whole(self, symbol: str, first: int, before: int) -> Candle | None:
+        """One candle for these whole minutes."""
+        parts = [part for run in kept_parts(first, before) for part in self.parts(symbol, *run)]
+        return reduce(joined, parts)._replace(start=first) if parts else None
+
+    def last(self, symbol: str, interval: Interval, before: int = MAX_INTEGER) -> Candle | None:
+        return next(self.candles(symbol, interval, 0, before, newest_first=True), None)
+
+    def candles(
+        self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool = False
+    ) -> Iterator[Candle]:
+        """Those whose parts begin from `first` on and before `before`."""
+        if interval.offset % interval.part:
+            return self._shifted(symbol, interval, first, before, newest_first=newest_first)
+        parts = self.parts(symbol, interval.part, first, before, newest_first=newest_first)
+        return in_intervals(parts, interval, newest_first=newest_first)
+
+    def _shifted(
+        self, symbol: str, interval: Interval, first: int, before: int, *, newest_first: bool
+    ) -> Iterator[Candle]:
+        """The time zone cuts through the hours or days that are kept. A minute shows which interval has trades."""
+        while minute := next(self.parts(symbol, MINUTE_NS, first, before, newest_first=newest_first), None):
+            start, end = interval.start_of(minute.start), interval.end_of(minute.start)
+            candle = self.whole(symbol, start, end)
+            assert candle is not None, "it has that minute"
+            yield candle
+            first, before = (first, start) if newest_first else (end, before)
+
+
+def find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
+    interval, newest_first = interval_in(question.interval, question.zone_ns), question.from_time is None
+    before = min(interval.end_of(question.to_time - 1), MAX_INTEGER)  # The last candle has all its parts.
+    first, known_from = question.from_time or 0, _known_from(reader)
+    if interval.length == SECOND_NS:
+        first = min(max(first, interval.end_of(known_from - 1)), MAX_INTEGER)  # An earlier second may lack trades.
+        trades = Find(
+            "trades", question.limit, symbol=question.symbol, from_time=first, to_time=before, newest_first=newest_first
+        )
+        return Candles(known_from, (yield from _sums(reader, trades, _seconds_of, _joined_seconds)))
+    candles = _Stored(reader.connection).candles(question.symbol, interval, first, before, newest_first=newest_first)
+    found: list[Candle] = []
+    for candle in islice(candles, question.limit):
+        found.append(candle)
+        if len(found) % _CANDLES_AT_ONCE == 0:
+            yield
+    if newest_first:
+        found.reverse()
+    return Candles(known_from, found)
+
+
+def _seconds_of(trades: Iterable[Trade]) -> list[Candle]:
+    """The trades are of one symbol."""
+    return next(iter(minutes_of(trades, SECOND_NS).values()), [])
+
+
+def _joined_seconds(first: Candle, second: Candle) -> Candle | None:
+    return joined(first, second) if first.start == second.start else None
+
+
+def _known_from(reader: Reader) -> int:
+    """The time from which on nothing is missing."""
+    connection, complete_from = reader.connection, reader.extent.complete_from
+    if not complete_from:
+        return 0
+    sql = "SELECT number FROM blocks WHERE last_index >= ? ORDER BY last_index, number LIMIT 1"
+    block = connection.execute(sql, (complete_from,)).fetchone()
+    items = read_fresh(connection) if block is None else read_block(connection, block[0])
+    places = map(place_of, items)
+    return next((place.timestamp for place in places if place.log_index >= complete_from), MAX_INTEGER)
+
+
+def find_days(reader: Reader, question: FindDays) -> Steps[Days]:
+    """The 24 hours end with the present minute."""
+    stored, begin = _Stored(reader.connection), _MINUTE.end_of(question.time) - DAY_NS
+    days = {}
+    for symbol in question.symbols:
+        recent = stored.whole(symbol, begin, LAST_MIDNIGHT)
+        days[symbol] = stored.last(symbol, _DAY), recent, stored.last(symbol, _MINUTE, begin)
+        yield
+    return Days(days)
+
+
+def find_windows(reader: Reader, question: FindWindows) -> Steps[Windows]:
+    stored, first, before = _Stored(reader.connection), question.from_time, question.to_time
+    windows = {}
+    for symbol in question.symbols:
+        window = stored.whole(symbol, first, before)
+        if window is not None and not window.first_trade_id:  # An earlier release wrote this part.
+            ends = Find("trades", 1, symbol=symbol, from_time=first, to_time=before)
+            oldest = yield from find_page(reader, ends)
+            newest = yield from find_page(reader, msgspec.structs.replace(ends, newest_first=True))
+            if oldest.answers:
+                first_trade, last_trade = (decode_trade(page.answers[0].item) for page in (oldest, newest))
+                window = window._replace(
+                    first_trade_id=first_trade.trade_id,
+                    last_trade_id=last_trade.trade_id,
+                    last_quantity=last_trade.quantity,
+                )
+        windows[symbol] = window, stored.last(symbol, _MINUTE, first)
+        yield
+    return Windows(windows)

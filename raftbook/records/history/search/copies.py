@@ -1,0 +1,94 @@
+"""Finds what another node needs to copy this history, or to compare its own with it."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from itertools import chain, starmap
+from sqlite3 import Connection
+from typing import Final
+
+from isal.isal_zlib import crc32
+
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.items import place_of
+from raftbook.records.history.questions import Checksum, Find, FindChecksum, FindItems, Items
+from raftbook.records.history.search.blocks import Steps, block_range
+from raftbook.records.history.store import Reader, compress, decompress, inflate, read_fresh
+from raftbook.vocabulary.event_bytes import split_events
+from raftbook.vocabulary.types import MAX_INTEGER
+
+PAGE_ITEMS: Final = 4096
+"""How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
+CHECKSUM_ITEMS: Final = 4_000_000
+"""A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
+
+
+def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
+    """All items after this log index, in pieces that are not empty."""
+    first = block_range(connection, Find("trades", 0, cursor=(after + 1, 0))).first
+    rows = connection.execute("SELECT items, item_count FROM blocks WHERE number >= ? ORDER BY number", (first,))
+    for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
+        if rest := items[bisect_right(items, after, key=_index_of) :]:
+            yield rest
+
+
+def _index_of(item: bytes) -> int:
+    return place_of(item).log_index
+
+
+def page_of_items(reader: Reader, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
+    """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
+    found: list[bytes] = []
+    for items in _pieces_after(reader.connection, after):
+        end = bisect_right(items, up_to, key=_index_of)
+        found += items[offset:end]
+        offset = max(0, offset - end)
+        if len(found) > PAGE_ITEMS:
+            return max(after, min(up_to, _index_of(found[PAGE_ITEMS]) - 1)), found[:PAGE_ITEMS]
+        if end < len(items):
+            break
+        yield
+    return up_to, found
+
+
+def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
+    part = reader.extent.next_part(question.after)
+    complete_from = part.after + 1 if part.after else 0
+    if part.after > question.after:
+        return Items(complete_from, min(part.after, question.up_to), 0, compress([]))
+    up_to = min(part.up_to, question.up_to)
+    through, items = yield from page_of_items(reader, question.after, up_to, question.offset)
+    return Items(complete_from, through, len(items), compress(items))
+
+
+def find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
+    connection, part = reader.connection, reader.extent.next_part(question.after)
+    if part.after > question.after:
+        return Checksum(question.after, 0, 0)
+    count = value = 0
+    through = min(question.up_to, part.up_to)
+    begins_at = question.after  # No item of the next block has a lower log index.
+    sql = "SELECT last_index, item_count, items FROM blocks WHERE last_index > ? ORDER BY last_index, number"
+    blocks = ((*row[:2], inflate(row[2])) for row in connection.execute(sql, (question.after,)))
+    fresh = connection.execute("SELECT ?, item_count, items FROM fresh ORDER BY number", (MAX_INTEGER,))
+    for last_index, item_count, raw in chain(blocks, fresh):
+        if count >= CHECKSUM_ITEMS:
+            through = min(through, begins_at)
+        if question.after < begins_at and last_index <= through:
+            count, value = count + item_count, crc32(raw, value)  # It need not be split, which takes longer.
+            begins_at = last_index
+        else:
+            items = split_events(raw, item_count)
+            inside = [item for item in items if question.after < _index_of(item) <= through]
+            count, value = count + len(inside), crc32(b"".join(inside), value)
+            begins_at = _index_of(items[-1])
+        if begins_at > through:
+            break
+        yield
+    return Checksum(through, count, value)
+
+
+def find_extent(reader: Reader) -> Steps[Extent]:
+    yield
+    return reader.extent

@@ -1,0 +1,118 @@
+"""Picks the items of a piece that a question wants."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.records.history.items import Place, decode_end, decode_payout, decode_transfer
+from raftbook.records.history.questions import CLOSES, TAKER, Find
+from raftbook.vocabulary.codes import ORDER_ACCEPTED, ORDER_CANCELED, ORDER_FILLED, POSITION_SETTLED, TRADE, TRANSFERRED
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind
+from raftbook.vocabulary.events import Trade
+
+
+class PlacedItem(NamedTuple):
+    place: Place
+    item: bytes
+    note: int
+
+
+def trades_in(items: list[bytes], question: Find) -> Iterator[tuple[int, bytes, Trade]]:
+    """The trades that may be wanted, of any account, with their positions."""
+    for position, item in enumerate(items):
+        if kind_of(item) == TRADE:
+            trade = decode_trade(item)
+            if trade.trade_id >= question.from_trade_id and question.symbol in (None, trade.symbol):
+                yield position, item, trade
+
+
+def _trades(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    accounts = question.accounts
+    for _, item, trade in trades_in(items, question):
+        if accounts is None or trade.maker_account in accounts or trade.taker_account in accounts:
+            yield PlacedItem(Place(trade.log_index, trade.timestamp), item, 0)
+
+
+def fills_in(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    accounts, order_id = question.accounts, question.order_id
+    for position, item, trade in trades_in(items, question):
+        for note, account, own_id in (
+            (0, trade.maker_account, trade.maker_order_id),
+            (TAKER, trade.taker_account, trade.taker_order_id),
+        ):
+            if (accounts is None or account in accounts) and order_id in (None, own_id):
+                closes = CLOSES if own_id in _filled_after(items, position) else 0
+                yield PlacedItem(Place(trade.log_index, trade.timestamp), item, note | closes)
+
+
+def _filled_after(items: Sequence[bytes], position: int) -> list[int]:
+    """The orders that ended with the trade at `position`: at most two."""
+    after = takewhile(lambda item: kind_of(item) == ORDER_FILLED, items[position + 1 : position + 3])
+    return [decode_end(item).order.order_id for item in after]
+
+
+def ends_in(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    accounts, symbol = question.accounts, question.symbol
+    for item in items:
+        if kind_of(item) not in (ORDER_FILLED, ORDER_CANCELED):
+            continue
+        event = decode_end(item)
+        order = event.order
+        if (
+            (accounts is None or order.account in accounts)
+            and symbol in (None, order.symbol)
+            and question.side in (None, order.side)
+            and question.order_id in (None, order.order_id)
+            and (question.statuses is None or order.status in question.statuses)
+        ):
+            yield PlacedItem(Place(event.log_index, event.timestamp), item, order.order_id)
+
+
+def _transfers(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    accounts = question.accounts
+    for item in items:
+        if kind_of(item) == TRANSFERRED:
+            transfer = decode_transfer(item)
+            if accounts is None or transfer.account in accounts or transfer.to_account in accounts:
+                yield PlacedItem(Place(transfer.log_index, transfer.timestamp), item, 0)
+
+
+def _settlements(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    accounts = question.accounts
+    for item in of_kind(items, POSITION_SETTLED):
+        payout = decode_payout(item)
+        if (accounts is None or payout.account in accounts) and question.symbol in (None, payout.symbol):
+            yield PlacedItem(Place(payout.log_index, payout.timestamp), item, 0)
+
+
+def _lists(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
+    for item in of_kind(items, ORDER_ACCEPTED):
+        event = decode_end(item)
+        order = event.order
+        is_of_account = question.accounts is None or order.account in question.accounts
+        if is_of_account and question.symbol in (None, order.symbol) and order.order_id >= question.from_list_id:
+            yield PlacedItem(Place(event.log_index, event.timestamp), item, 0)
+
+
+FILTERS: Final = {
+    "trades": _trades,
+    "fills": fills_in,
+    "orders": ends_in,
+    "transfers": _transfers,
+    "lists": _lists,
+    "settlements": _settlements,
+}
+
+
+def is_order_over(items: list[bytes], question: Find) -> bool:
+    """Whether these items show that no later ones are wanted: the order ended, or is of another account or symbol."""
+    if question.order_id is None:
+        return False
+    anybody = Find(question.what, 0, order_id=question.order_id)
+    own = msgspec.structs.replace(anybody, accounts=question.accounts, symbol=question.symbol)
+    is_foreign = any(fills_in(items, anybody)) and not any(fills_in(items, own))
+    return is_foreign or any(ends_in(items, anybody))

@@ -1,0 +1,94 @@
+"""Finds pages of items and of ledger lines, and sums of money."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeVar
+
+from raftbook.records.history.ledger import Ledger, Line, collected_fees
+from raftbook.records.history.questions import (
+    Balances,
+    Cursor,
+    Fees,
+    Find,
+    FindBalances,
+    FindLedger,
+    FoundItem,
+    Lines,
+    Page,
+)
+from raftbook.records.history.search.blocks import Steps, block_range, pieces_for
+from raftbook.records.history.search.filters import FILTERS, PlacedItem, is_order_over
+from raftbook.records.history.search.orders import with_acceptances
+from raftbook.records.history.store import Reader
+
+_PlacedT = TypeVar("_PlacedT", bound=PlacedItem | Line)
+
+
+def find_page(reader: Reader, question: Find) -> Steps[Page]:
+    found, following = yield from _page_of(_selected(reader, question), question)
+    if question.what == "orders":
+        answers = yield from with_acceptances(reader, [(item, order_id) for _, item, order_id in found])
+    else:
+        answers = [FoundItem(item, note) for _, item, note in found]
+    return Page(reader.extent.complete_from, answers, following)
+
+
+def _selected(reader: Reader, question: Find) -> Iterator[Iterator[PlacedItem]]:
+    for items in pieces_for(reader, question):
+        yield FILTERS[question.what](items, question)
+        if is_order_over(items, question):
+            return
+
+
+def find_ledger(reader: Reader, question: FindLedger) -> Steps[Lines]:
+    page = question.page
+    ledger = Ledger(reader, question.account, question.asset, question.holdings)
+    found, following = yield from _page_of(ledger.pieces(block_range(reader.connection, page)), page)
+    direction = -1 if page.newest_first else 1
+    lines = yield from ledger.with_balances(found[::direction])
+    return Lines(reader.extent.complete_from, lines[::direction], following)
+
+
+def find_balances(reader: Reader, question: FindBalances) -> Steps[Balances]:
+    block = block_range(reader.connection, Find("transfers", 1, from_time=question.before)).first
+    ledger = Ledger(reader, question.account, None, question.holdings)
+    return Balances((yield from ledger.balances_before(question.before, block)))
+
+
+def find_fees(reader: Reader) -> Steps[Fees]:
+    return Fees((yield from collected_fees(reader)))
+
+
+def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tuple[list[_PlacedT], Cursor | None]]:
+    """The answers on the page, and the cursor of the next one. The pieces are in the order of the question."""
+    found: list[_PlacedT] = []
+    at, passed = question.cursor or (None, 0)
+    for piece in pieces:
+        for answer in _in_order(piece, question):
+            if answer.place.log_index == at and passed:
+                passed -= 1
+            elif len(found) == question.limit:
+                return found, _cursor_after(found, question.cursor)
+            else:
+                found.append(answer)
+        yield
+    return found, None
+
+
+def _in_order(answers: Iterable[_PlacedT], question: Find) -> Iterator[_PlacedT]:
+    """The answers within the limits of the question, in its order."""
+    at = None if question.cursor is None else question.cursor[0]
+    inside = (
+        answer
+        for answer in answers
+        if question.from_time <= answer.place.timestamp < question.to_time
+        and (at is None or (answer.place.log_index <= at if question.newest_first else answer.place.log_index >= at))
+    )
+    return reversed([*inside]) if question.newest_first else inside
+
+
+def _cursor_after(found: Sequence[PlacedItem | Line], cursor: Cursor | None) -> Cursor:
+    log_index = found[-1].place.log_index
+    count = sum(answer.place.log_index == log_index for answer in found)
+    return log_index, count + (cursor[1] if cursor is not None and cursor[0] == log_index else 0)
