@@ -85,6 +85,7 @@ COMPILED: Final = (
     "raftbook/formats/fix/kinds.py",
     "raftbook/formats/fix/orders.py",
     "raftbook/formats/fix/tags.py",
+    "raftbook/queries/kept_session.py",
     "raftbook/serving/doors/fix/protocol/executions.py",
     "raftbook/serving/doors/fix/protocol/logged.py",
     "raftbook/serving/doors/fix/protocol/numbers.py",

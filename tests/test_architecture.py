@@ -270,19 +270,6 @@ def looks_at_the_engine(tree: ast.Module) -> list[str]:
 
 
 DOORS = "raftbook.serving.doors"
-DOOR_FILES_THAT_READ_THE_ENGINE = {
-    "fix.market_data",
-    "fix.metrics",
-    "fix.protocol.logged",
-    "fix.protocol.market",
-    "fix.protocol.numbers",
-    "fix.protocol.reports",
-    "fix.protocol.service",
-    "fix.protocol.status",
-    "fix.protocol.steps",
-    "fix.trading",
-}
-"""They do not ask raftbook.queries yet."""
 
 
 def test_a_door_asks_queries_and_never_looks_at_the_engine():
@@ -291,7 +278,7 @@ def test_a_door_asks_queries_and_never_looks_at_the_engine():
         for module in MODULES
         if within(module.name, [DOORS]) and (looks := looks_at_the_engine(module.tree))
     }
-    assert {name: looks for name, looks in found.items() if name not in DOOR_FILES_THAT_READ_THE_ENGINE} == {}
+    assert found == {}
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ orders           single orders and lists; order_search finds orders among very m
 accounts         balances, fees, and the totals of money
 contracts        positions and payouts
 sessions         FIX sessions, as an operator sees them
+kept_session     one FIX session, as its connection reads it
 worth            what an account is worth in one asset
 attention        what waits for an operator
 """

@@ -15,7 +15,7 @@ from raftbook.tape.records import encode_books, size_of_books
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Indication, Trade
 from raftbook.vocabulary.records import Schedule
-from raftbook.vocabulary.types import TradingStatus
+from raftbook.vocabulary.types import Side, TradingStatus
 
 Level = tuple[int, int]
 """A price, and the quantity that is displayed there."""
@@ -66,6 +66,17 @@ def ticker_of(state: State, symbol: str) -> Ticker:
 def depth_of(state: State, symbol: str, levels: int | None) -> tuple[list[Level], list[Level]]:
     """The best `levels` bids and asks, or all of them, best first. O(levels returned)."""
     return state.exchange.depth(symbol, levels)
+
+
+def levels_of(state: State, symbol: str, side: Side, levels: int | None) -> list[Level]:
+    """As `depth_of`, for one side."""
+    book = state.exchange.books[symbol]
+    return (book.bids if side is Side.BUY else book.asks).depth(levels)
+
+
+def level_count_of(state: State, symbol: str, side: Side) -> int:
+    book = state.exchange.books[symbol]
+    return len((book.bids if side is Side.BUY else book.asks).levels)
 
 
 def shown_orders_of(state: State, symbol: str, count: int) -> tuple[list[ShownOrder], list[ShownOrder]]:

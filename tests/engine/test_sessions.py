@@ -260,7 +260,7 @@ def test_a_door_finds_sessions_and_orders_by_their_names():
     trading, copy = (sessions.find("alice", None, session_type) for session_type in SessionType)
     assert (trading, copy, sessions.find("alice", "desk2", SessionType.TRADING)) == (*sessions.by_id.values(), None)
     assert (trading.is_held_by("n1.1", 0), trading.is_held_by("n1.1", 1)) == (True, False)
-    assert [sessions.order_id_of(one, name) for one in (trading, copy) for name in "acx"] == [1, 1, None] * 2
+    assert [sessions.order_id_of("alice", name) for name in "acx"] == [1, 1, None]
     assert (sessions.name_of("alice", 1), sessions.name_of("bob", 2)) == ("c", None)
 
 

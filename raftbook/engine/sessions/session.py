@@ -70,7 +70,7 @@ class Session:
         self.current: dict[int, str] = {}
         self.retired: deque[tuple[int, str]] = deque()
 
-    # What a door reads.
+    # What queries read.
 
     @property
     def open_orders(self) -> int:

@@ -110,7 +110,7 @@ class Sessions(Observer):
         # This is not part of the state.
         self._out = BytesWriter()
 
-    # What doors and `cluster status` read.
+    # What queries read.
 
     def get(self, session_id: int) -> Session | None:
         """None if it is forgotten. A snapshot replaces all objects, so keep the id and not the session. O(1)."""
@@ -161,9 +161,9 @@ class Sessions(Observer):
                 return session.current[order_id]
         return None
 
-    def order_id_of(self, asker: Session, name: str) -> int | None:
-        """The order that has or had this name in the session, or else in another one of its account."""
-        for session in [asker, *self.by_account[asker.account]]:
+    def order_id_of(self, account: str, name: str) -> int | None:
+        """The order that has or had this name in the first session of the account that remembers the name."""
+        for session in self.by_account.get(account, []):
             if name in session.names:
                 return session.names[name]
         return None

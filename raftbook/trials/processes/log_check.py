@@ -18,6 +18,7 @@ from raftbook.errors import DamagedLogError, NotHeldError
 from raftbook.formats.fix import kinds
 from raftbook.formats.fix.codec import Outgoing
 from raftbook.formats.json import Json, report_to_json
+from raftbook.queries.kept_session import KeptSession
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.state_machine import StateMachine
 from raftbook.trials.processes.ledger import Attempt, DefiniteAnswer, Ledger, Record
@@ -96,7 +97,7 @@ def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> l
         return []
     if session.outbox.first != 1:
         raise NotHeldError(f"the FIX session of {account} no longer keeps its first reports; trade for a shorter time")
-    return messages_of(session, exchange.instruments)
+    return messages_of(KeptSession(session), exchange.instruments)
 
 
 def check_logs(

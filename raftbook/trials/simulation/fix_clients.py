@@ -16,6 +16,9 @@ from typing import Final
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, StorageFullError
 from raftbook.formats.fix.codec import SOH, Message, Outgoing, Reader, framed, time_text
+from raftbook.queries import State
+from raftbook.queries.kept_session import find_session
+from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.fix.protocol.logged import LoggedSession
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.serving.doors.fix.protocol.session import Now, Session
@@ -63,6 +66,10 @@ class _Socket:
     @property
     def is_gone(self) -> bool:
         return self._session.is_closed or not self._node.is_running or self._node.life != self._life
+
+    @property
+    def state(self) -> State:
+        return self._node.state
 
     @property
     def exchange(self) -> Exchange:
@@ -169,9 +176,9 @@ class FixClient:
 
     def _outbox(self) -> list[Outgoing]:
         """The reports that are no longer kept are taken from those that the client has."""
-        exchange = max((node.state for node in self._cluster.members), key=lambda state: state.index).exchange
-        kept = exchange.sessions.find(self._account, None, self._type)
-        return [] if kept is None else self.reports[: kept.outbox.first - 1] + messages_of(kept, exchange.instruments)
+        state = max((node.state for node in self._cluster.members), key=lambda state: state.index)
+        kept = find_session(state, self._account, None, self._type)
+        return [] if kept is None else self.reports[: kept.first_report - 1] + messages_of(kept, instruments_of(state))
 
     def finish(self) -> None:
         """In a healthy cluster: waits for the rest, checks all, and hangs up."""

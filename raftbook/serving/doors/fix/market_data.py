@@ -118,7 +118,7 @@ class MarketData:
         elif message.kind == kinds.SECURITY_STATUS_REQUEST:
             self._take_status_request(message)
         elif message.kind == kinds.SECURITY_LIST_REQUEST:
-            self._connection.send(security_lists(message, self._reads.feed.exchange.books))
+            self._connection.send(security_lists(message, self._reads.feed))
         else:
             return False
         return True

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from raftbook.engine.sessions.table import Sessions
+from raftbook.queries.sessions import fullness_of_rooms, session_counts
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.fix.protocol.logon import Purpose
 
@@ -23,9 +23,8 @@ class FixFigures:
 
 def fix_metrics(figures: FixFigures, reads: Reads) -> Iterator[Metric]:
     """O(sessions)."""
-    sessions = reads.state.exchange.sessions
     words = "Trading and drop copy sessions in the cluster, with or without a connection."
-    yield GaugeMetricFamily("raftbook_fix_sessions", words, value=len(sessions.by_id))
+    yield GaugeMetricFamily("raftbook_fix_sessions", words, value=session_counts(reads.state).total)
     words = "FIX clients that are logged on at this node."
     connections = GaugeMetricFamily("raftbook_fix_connections", words, labels=("session_type",))
     for purpose in Purpose:
@@ -34,15 +33,4 @@ def fix_metrics(figures: FixFigures, reads: Reads) -> Iterator[Metric]:
     words = "FIX Logons that this node has refused. Its log has the reasons."
     yield CounterMetricFamily("raftbook_fix_refused_logons", words, value=figures.refused_logons)
     words = "How full the room is for FIX reports that are not sent yet. It is 1 while a session has lost some."
-    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=_fullness(sessions))
-
-
-def _fullness(sessions: Sessions) -> float:
-    found = sessions.by_id.values()
-    if any(session.outbox.has_lost_waiting for session in found):
-        return 1.0
-    if not sessions.has_rooms:
-        return max((session.outbox.waiting_count / sessions.share for session in found), default=0.0)
-    unsent = sum(session.outbox.owed_count for session in found if session.connected_at is not None)
-    waiting = sum(session.outbox.owed_count for session in found if session.connected_at is None)
-    return max(unsent / sessions.room.most_unsent, waiting / sessions.room.most_waiting)
+    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=fullness_of_rooms(reads.state))

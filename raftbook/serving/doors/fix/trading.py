@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
-from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, ProblemError, StorageFullError
+from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import Client
 from raftbook.serving.desk.feeds.outlet import Outlet
@@ -31,8 +31,8 @@ class _DeskLog:
         self.reading: asyncio.Task[None] | None = None
 
     @property
-    def exchange(self) -> Exchange:
-        return self._reads.feed.exchange
+    def state(self) -> State:
+        return self._reads.feed
 
     def may_ask(self, outstanding: int, /) -> bool:
         caller = self._visit.caller

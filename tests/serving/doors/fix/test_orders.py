@@ -10,6 +10,7 @@ import pytest
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.formats.fix.codec import FieldError, parse
+from raftbook.queries.kept_session import session_by_id
 from raftbook.serving.doors.fix.protocol.notes import note_of
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.serving.doors.fix.protocol.requests import Refusal, request_of, step_of
@@ -61,7 +62,7 @@ class Venue:
         """Returns the new reports."""
         index = self.exchange.log_index + 1
         self.exchange.apply(index, Entry(NOW_NS + later_ns, (Run(f"n{index}", 1, commands),)))
-        found = messages_of(self.exchange.sessions.get(1), self.exchange.instruments)[self.read :]
+        found = messages_of(session_by_id(self, 1), self.exchange.instruments)[self.read :]
         self.read += len(found)
         return [f"35={report.kind}|{report.body}".replace("\x01", "|") for report in found]
 

@@ -16,12 +16,12 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from raftbook.engine.sessions.outbox import Outbox
-from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.formats.fix import kinds, tags
 from raftbook.formats.fix.codec import Message
 from raftbook.formats.fix.echoes import short_label
 from raftbook.formats.fix.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest
+from raftbook.queries.kept_session import KeptSession, find_session, may_create_session, most_unsent_reports
+from raftbook.queries.venue import feature_level_of
 from raftbook.serving.doors.fix.protocol.executions import is_execution
 from raftbook.serving.doors.fix.protocol.logon import Logon, Purpose
 from raftbook.serving.doors.fix.protocol.market import security_lists
@@ -87,16 +87,16 @@ class _Answered:
         self._found: deque[tuple[int, str]] = deque()
         self._next_report = 1
 
-    def read_up_to(self, outbox: Outbox, end: int) -> bool:
+    def read_up_to(self, kept: KeptSession, end: int) -> bool:
         """Reads some more reports. Returns whether it has read all before `end`."""
-        first = max(self._next_report, outbox.first)
+        first = max(self._next_report, kept.first_report)
         self._next_report = max(first, min(end, first + READ_A_POLL))
         for number in range(first, self._next_report):
-            for name in _answered_names(outbox.raw(number)):
+            for name in _answered_names(kept.report(number)):
                 self.names[name] = number
                 self._found.append((number, name))
         for _ in range(MOST_LIST_ORDERS * READ_A_POLL):
-            if not self._found or self._found[0][0] >= outbox.first:
+            if not self._found or self._found[0][0] >= kept.first_report:
                 return self._next_report >= end
             number, name = self._found.popleft()
             if self.names.get(name) == number:
@@ -162,7 +162,9 @@ class LoggedSession:
     def has_news(self) -> bool:
         """Whether the log may have something for the session. O(sessions of the account)."""
         kept, numbers = self._held(), self._numbers
-        return kept is None or numbers is None or self._steps.outstanding > 0 or kept.outbox.end > numbers.next_report
+        return (
+            kept is None or numbers is None or self._steps.outstanding > 0 or kept.end_of_reports > numbers.next_report
+        )
 
     @property
     def is_done(self) -> bool:
@@ -186,8 +188,7 @@ class LoggedSession:
         kept = self._held()
         if self._numbers is not None and kept is not None:
             self._numbers.follow(kept)
-        sessions = self._log.exchange.sessions
-        self._most_unsent = max(1, min(sessions.room.most_numbered, sessions.share // 2))
+        self._most_unsent = most_unsent_reports(self._log.state)
         if self._is_ending:
             self._log_off(kept)
         elif self._numbers is not None and kept is None:
@@ -203,17 +204,21 @@ class LoggedSession:
 
     # Logon and logoff.
 
+    def _find(self) -> KeptSession | None:
+        account, suffix, session_type = self._name
+        return find_session(self._log.state, account, suffix, session_type)
+
     def _held(self) -> KeptSession | None:
         """The session in the exchange, while this connection has it."""
-        kept = self._log.exchange.sessions.find(*self._name)
+        kept = self._find()
         return kept if kept is not None and kept.is_held_by(self._log.origin, self._ticket) else None
 
     def _ask(self, now: Now, waits_until_s: float) -> None:
-        exchange, logon, numbers = self._log.exchange, self._logon, self._numbers
-        kept = exchange.sessions.find(*self._name)
-        if exchange.feature_level < SESSIONS_LEVEL:
+        state, logon, numbers = self._log.state, self._logon, self._numbers
+        kept = self._find()
+        if feature_level_of(state) < SESSIONS_LEVEL:
             self._refuse(f"sessions need feature level {SESSIONS_LEVEL}; raise it with `raftbook cluster upgrade`")
-        elif kept is None and not exchange.sessions.may_create(logon.account, self._name[2], exchange.time):
+        elif kept is None and not may_create_session(state, logon.account, self._name[2]):
             self._refuse(
                 f"the cluster may have {MOST_SESSIONS} sessions, and an account {MOST_SESSIONS_OF_ACCOUNT}. "
                 "Half of them may be drop copies, and no idle one can give way. "
@@ -222,7 +227,7 @@ class LoggedSession:
         elif kept is not None and kept.awaits_reset and logon.number != 1:
             # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
             self._refuse("an administrator has reset this session; log on with MsgSeqNum 1", logout_number=1)
-        elif numbers is None and kept is not None and kept.connected_at and now.monotonic_s < waits_until_s:
+        elif numbers is None and kept is not None and kept.is_connected and now.monotonic_s < waits_until_s:
             self.due_at_s = waits_until_s
         else:
             self._seen = 0 if kept is None else kept.connection
@@ -294,7 +299,7 @@ class LoggedSession:
         if self._answers_step is None:
             self._answers_step = steps.executed_count + steps.outstanding
         if self._answers_end is None and steps.executed_count >= self._answers_step:
-            self._answers_end = self._accepted.kept.outbox.end
+            self._answers_end = self._accepted.kept.end_of_reports
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
     def _knows_names_for(self, request: Message) -> bool:
@@ -304,7 +309,7 @@ class LoggedSession:
         end = self._end_of_answers()
         if end == MAX_INTEGER:
             return False
-        if not self._answered.read_up_to(self._accepted.kept.outbox, end):
+        if not self._answered.read_up_to(self._accepted.kept, end):
             self.due_at_s = -inf
             return False
         return True
@@ -315,7 +320,7 @@ class LoggedSession:
         The exchange knows the names of orders. It does not compare the name of a mass cancel with any.
         """
         names = _names_of(request.command, request.name)
-        if not isinstance(request.command, CancelAll) and all(name in kept.names for name in names):
+        if not isinstance(request.command, CancelAll) and all(kept.order_id_of(name) is not None for name in names):
             return False
         return any(name in self._answered.names for name in names)
 
@@ -324,13 +329,13 @@ class LoggedSession:
         if message.kind in _ORDER_KINDS and not kept.is_drop_copy:
             self._take_request(message, kept, next_incoming)
             return True
-        exchange = self._log.exchange
+        state = self._log.state
         if message.kind == kinds.ORDER_STATUS_REQUEST:
-            self._session.send(order_status(message, exchange, kept, self._accepted.reports))
+            self._session.send(order_status(message, state, kept, self._accepted.reports))
         elif message.kind == kinds.ORDER_MASS_STATUS_REQUEST:
             self._read_orders(MassStatus(message, self._log, kept, self._session.route))
         elif message.kind == kinds.SECURITY_LIST_REQUEST:
-            self._session.send(security_lists(message, exchange.books))
+            self._session.send(security_lists(message, state))
         else:
             return False
         return True
@@ -350,12 +355,12 @@ class LoggedSession:
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming
         route = self._session.route
-        label = short_label(route) if route and log.exchange.feature_level >= NOTE_ROUTE_LEVEL else None
+        label = short_label(route) if route and feature_level_of(log.state) >= NOTE_ROUTE_LEVEL else None
         if isinstance(refused, Reject):
             reports.routes.keep(refused.number, route)
         if isinstance(refused, Refusal) and refused.kind in CHANGE_KINDS:
             self._steps.add(
-                lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.exchange, numbers[0], reports), label))
+                lambda: SessionRefusal(*numbers, note_of(with_order(refused, log.state, numbers[0], reports), label))
             )
         else:
             self._steps.add(SessionRefusal(*numbers, note_of(refused, label)))
@@ -366,7 +371,7 @@ class LoggedSession:
         if isinstance(request, OrderRequest) and message.flag(tags.POSS_RESEND) and self._was_answered(request, kept):
             request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, _ANSWERED_BEFORE)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
-            request = self._completion.of(request, message, self._log.exchange, kept)
+            request = self._completion.of(request, message, self._log.state, kept)
         self._has_routes = self._has_routes or self._session.route != ""
         if self._has_routes:
             name = message.text(tags.LIST_ID if message.kind == kinds.NEW_ORDER_LIST else tags.CL_ORD_ID)

@@ -5,14 +5,13 @@ The channels here are those of the desk's delivery. They keep no state: the feed
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass
 from enum import StrEnum
 from heapq import nsmallest
 from itertools import islice
 from typing import Final
 
-from raftbook.engine.state.order_book import BookSide, OrderBook
 from raftbook.formats.fix import kinds, tags
 from raftbook.formats.fix.codec import (
     SOH,
@@ -26,6 +25,9 @@ from raftbook.formats.fix.codec import (
 )
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
+from raftbook.queries import State
+from raftbook.queries.markets import level_count_of, levels_of, status_of
+from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
 from raftbook.records.feed.channels import OwnFormat
 from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
@@ -183,16 +185,21 @@ class BookChannel(OwnFormat):
         return feed.sequence(self.symbol)
 
     def size(self, feed: Feed) -> int:
-        return sum(min(len(side.levels), self.cut or len(side.levels)) for _, side in self._sides(feed))
+        counts = [level_count_of(feed, self.symbol, side) for _, side in self._sides()]
+        return sum(min(count, self.cut or count) for count in counts)
 
     def is_too_deep(self, feed: Feed) -> bool:
         """Whether it cannot be subscribed to. See MAX_CUT_DEPTH."""
-        return any(MAX_CUT_DEPTH < self.depth < len(side.levels) for _, side in self._sides(feed))
+        return any(MAX_CUT_DEPTH < self.depth < level_count_of(feed, self.symbol, side) for _, side in self._sides())
 
     def snapshot(self, feed: Feed) -> Iterator[bytes]:
         """A full refresh, as `_packed` would make it, in pieces."""
-        instrument = feed.exchange.instruments[self.symbol]
-        levels = [(kind, *level) for kind, side in self._sides(feed) for level in side.depth(self.cut or None)]
+        instrument = instruments_of(feed)[self.symbol]
+        levels = [
+            (kind, *level)
+            for kind, side in self._sides()
+            for level in levels_of(feed, self.symbol, side, self.cut or None)
+        ]
         start = (tags.MD_REQ_ID, self.request_id), (tags.SYMBOL, self.symbol), (tags.NO_MD_ENTRIES, len(levels))
         yield encoded(kinds.MARKET_DATA_SNAPSHOT + written(start))
         for first in range(0, len(levels), _ENTRIES_A_PIECE):
@@ -217,14 +224,14 @@ class BookChannel(OwnFormat):
         """
         if self.is_too_deep(feed):
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
-        instrument = feed.exchange.instruments[self.symbol]
+        instrument = instruments_of(feed)[self.symbol]
         entries = [*self._trades(updates, instrument)]
         if self.entry_types != _TRADE:
             changed.add(updates)
         changes = [
             (action, entry_type, price, quantity)
-            for entry_type, side in self._sides(feed)
-            for action, price, quantity in _changes(side, changed.old[entry_type], changed.new[entry_type], self.cut)
+            for entry_type, side in self._sides()
+            for action, price, quantity in self._changes(feed, side, changed.old[entry_type], changed.new[entry_type])
         ]
         if self.is_full_refresh:
             return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
@@ -233,9 +240,28 @@ class BookChannel(OwnFormat):
             entries.append(self._entry(action, entry_type, None, _amounts(price, quantity, instrument)))
         return [*self._incremental(entries)]
 
-    def _sides(self, feed: Feed) -> list[tuple[str, BookSide]]:
-        book = feed.exchange.books[self.symbol]
-        return [side for side in ((_BID, book.bids), (_OFFER, book.asks)) if side[0] in self.entry_types]
+    def _sides(self) -> list[tuple[str, Side]]:
+        return [side for side in ((_BID, Side.BUY), (_OFFER, Side.SELL)) if side[0] in self.entry_types]
+
+    def _changes(
+        self, feed: Feed, side: Side, old: dict[int, int], new: dict[int, int]
+    ) -> Iterator[tuple[str, int, int]]:
+        """Action, price and quantity of each level that differs within the `cut`. O(changed levels + cut).
+
+        `old` and `new` are those of ChangedLevels for this side.
+        """
+        depth, sign = self.cut, -1 if side is Side.BUY else 1
+        lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
+        if old and 0 < depth < level_count_of(feed, self.symbol, side) + max(0, lost):
+            # Each new level can have pushed one other level out of the depth.
+            added = sum(not quantity for quantity in old.values())
+            new = {sign * price: quantity for price, quantity in levels_of(feed, self.symbol, side, depth + added)}
+            old = dict(nsmallest(depth, (level for level in (new | old).items() if level[1])))
+            new = dict(islice(new.items(), depth))
+        for rank in sorted(old | new):
+            was, quantity = old.get(rank, 0), new.get(rank, 0)
+            if quantity != was:
+                yield _DELETE if not quantity else _CHANGE if was else _NEW, abs(rank), quantity
 
     def _trades(self, updates: Iterable[FeedUpdate], instrument: Instrument) -> Iterator[str]:
         for held in updates if _TRADE in self.entry_types else ():
@@ -281,7 +307,7 @@ class CutChannel(BookChannel):
         if updates[-1].touched.last_sequence == self.head(feed):
             return self._messages(feed, updates, changed), None
         changed.add(updates)
-        return [*self._incremental([*self._trades(updates, feed.exchange.instruments[self.symbol])])], changed
+        return [*self._incremental([*self._trades(updates, instruments_of(feed)[self.symbol])])], changed
 
 
 def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, Field]:
@@ -289,24 +315,6 @@ def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, 
         (tags.MD_ENTRY_PX, price_text(price, instrument)),
         (tags.MD_ENTRY_SIZE, decimal_text(quantity, instrument.quantity_decimals)),
     )
-
-
-def _changes(side: BookSide, old: dict[int, int], new: dict[int, int], depth: int) -> Iterator[tuple[str, int, int]]:
-    """Action, price and quantity of each level that differs within `depth`. O(changed levels + depth).
-
-    `old` and `new` are those of ChangedLevels for this side.
-    """
-    lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
-    if old and 0 < depth < len(side.levels) + max(0, lost):
-        # Each new level can have pushed one other level out of the depth.
-        added = sum(not quantity for quantity in old.values())
-        new = {level.rank: level.quantity for level in side.best_levels(depth + added)}
-        old = dict(nsmallest(depth, (level for level in (new | old).items() if level[1])))
-        new = dict(islice(new.items(), depth))
-    for rank in sorted(old | new):
-        was, quantity = old.get(rank, 0), new.get(rank, 0)
-        if quantity != was:
-            yield _DELETE if not quantity else _CHANGE if was else _NEW, abs(rank), quantity
 
 
 def book_channels(message: Message) -> list[BookChannel]:
@@ -357,9 +365,8 @@ class StatusChannel(OwnFormat):
         yield _packed(self.status(feed))
 
     def status(self, feed: Feed) -> Outgoing:
-        """Also for an unknown symbol."""
-        book = feed.exchange.books.get(self.symbol)
-        return self._message(None if book is None else book.status)
+        """The SecurityStatus of the symbol, which may be unknown."""
+        return self._message(status_of(feed, self.symbol) if self.symbol in instruments_of(feed) else None)
 
     def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
         updates = feed.updates_after(self.symbol, position)
@@ -372,17 +379,18 @@ class StatusChannel(OwnFormat):
         return outgoing(kinds.SECURITY_STATUS, *names, (tags.SECURITY_TRADING_STATUS, _STATUSES[status]))
 
 
-def security_lists(message: Message, books: Mapping[str, OrderBook]) -> Iterator[Outgoing]:
+def security_lists(message: Message, state: State) -> Iterator[Outgoing]:
     """The answer to a SecurityListRequest, without instruments that have ended.
 
     Raises FieldError at once, and makes each part when it is asked for.
     """
     request_id = message.name(tags.SECURITY_REQ_ID)
     list_type = message.choice(tags.SECURITY_LIST_REQUEST_TYPE, _LIST_TYPES)
-    named = [*books.values()] if list_type == _ALL_SECURITIES else []
-    if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in books:
-        named.append(books[symbol])
-    found = [book.instrument for book in named if book.status is not TradingStatus.ENDED]
+    instruments = instruments_of(state)
+    named = [*instruments] if list_type == _ALL_SECURITIES else []
+    if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in instruments:
+        named.append(symbol)
+    found = [instruments[symbol] for symbol in named if status_of(state, symbol) is not TradingStatus.ENDED]
     result = _VALID if found else _NONE_FOUND if list_type in (_BY_SYMBOL, _ALL_SECURITIES) else _UNSUPPORTED
 
     def part(first: int) -> Outgoing:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.formats.fix.codec import Numbered
+from raftbook.queries.kept_session import KeptSession, reports_of_a_mark
+from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.fix.protocol.reports import Reports
 from raftbook.serving.doors.fix.protocol.service import Log, ReportsLostError
 from raftbook.serving.doors.fix.protocol.session import Session
@@ -29,29 +30,29 @@ class LogNumbers:
 
     def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
         self.kept = kept
-        self.next_outgoing = self._marked_from = kept.outbox.mark_number
-        self.next_report = kept.outbox.mark_report
+        self.next_outgoing, self.next_report = kept.last_mark
+        self._marked_from = self.next_outgoing
         self.holds_reports = False
         """While it is set, new reports wait."""
         self._session = session
         self._log = log
-        self._instruments = log.exchange.instruments
+        self._instruments = instruments_of(log.state)
         self.reports = Reports(kept)
         self._steps = steps
         self._sends_reports = False
         self._mark_step = self._progress_step = 0
-        self._reports_a_mark = max(1, log.exchange.sessions.room.most_numbered // MARKS_A_WINDOW)
+        self._reports_a_mark = max(1, reports_of_a_mark(log.state) // MARKS_A_WINDOW)
 
     @property
     def has_lost_reports(self) -> bool:
-        return self.next_report < self.kept.outbox.first
+        return self.next_report < self.kept.first_report
 
     @property
     def unsent_count(self) -> int:
-        return self.kept.outbox.end - self.next_report
+        return self.kept.end_of_reports - self.next_report
 
     def follow(self, kept: KeptSession) -> None:
-        self.kept, self._instruments = kept, self._log.exchange.instruments
+        self.kept, self._instruments = kept, instruments_of(self._log.state)
 
     def mark(self, *, sends_reports: bool) -> None:
         """Logs a mark, unless the last one allows the next message."""
@@ -69,8 +70,8 @@ class LogNumbers:
         return self._take(sends_reports=False)
 
     def take_report(self) -> Numbered | None:
-        outbox = self.kept.outbox
-        if not outbox.first <= self.next_report < outbox.end or self.holds_reports:
+        kept = self.kept
+        if not kept.first_report <= self.next_report < kept.end_of_reports or self.holds_reports:
             return None
         is_due = self._sends_reports and self.next_outgoing - self._marked_from >= self._reports_a_mark
         if is_due and self._progress_step <= self._steps.executed_count:
@@ -82,19 +83,19 @@ class LogNumbers:
         return self._numbered(number, self.next_report - 1)
 
     def first_report(self, first: int, last: int, /) -> Numbered | None:
-        outbox = self.kept.outbox
-        if first < outbox.first_resendable:
+        kept = self.kept
+        if first < kept.first_resendable:
             raise ReportsLostError(REPORTS_LOST)
-        found = outbox.numbered_from(first)
+        found = kept.numbered_from(first)
         return None if found is None or found[0] > last else self._numbered(*found)
 
     def _take(self, *, sends_reports: bool) -> int | None:
         self.mark(sends_reports=sends_reports)
-        if self._mark_step > self._steps.executed_count or self.next_outgoing >= self.kept.outbox.limit:
+        if self._mark_step > self._steps.executed_count or self.next_outgoing >= self.kept.outgoing_limit:
             return None
         self.next_outgoing += 1
         return self.next_outgoing - 1
 
     def _numbered(self, number: int, report_number: int) -> Numbered:
         """The callers have checked that the report is kept."""
-        return self.reports.numbered(number, self.kept.outbox, report_number, self._instruments)
+        return self.reports.numbered(number, self.kept, report_number, self._instruments)

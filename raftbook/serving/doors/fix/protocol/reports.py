@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
-from raftbook.engine.sessions.outbox import Outbox
-from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.formats.fix import kinds, orders, tags
 from raftbook.formats.fix.codec import (
     SOH,
@@ -24,6 +22,7 @@ from raftbook.formats.fix.codec import (
 )
 from raftbook.formats.fix.echoes import LABEL_PREFIX, Routes, fields_in, label_of
 from raftbook.formats.json.numbers import decimal_text
+from raftbook.queries.kept_session import KeptSession
 from raftbook.serving.doors.fix.protocol.executions import (
     OTHER,
     REJECTED,
@@ -96,7 +95,7 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
 
 @final
 class Reports:
-    """For the reports in the outbox of one session. A snapshot replaces the outbox, so each method takes it."""
+    """Makes the messages of one session's reports. A snapshot replaces the session, so each method takes it."""
 
     __slots__ = ("_account", "_executions", "_filled", "_searched_end", "routes")
 
@@ -109,37 +108,37 @@ class Reports:
         self._searched_end = 0
 
     def numbered(
-        self, number: int, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
+        self, number: int, kept: KeptSession, report_number: int, instruments: Mapping[str, Instrument]
     ) -> Numbered:
-        """The outbox must have this report."""
-        raw = outbox.raw(report_number)
+        """The message of a report, with MsgSeqNum `number`. The session must still keep the report."""
+        raw = kept.report(report_number)
         if is_execution(raw):
             body = self._executions.report(raw, instruments)
             return Numbered(number, kinds.EXECUTION_REPORT, body, self._executions.time_ns)
         report = decode_report(raw)
-        route, message = self._answer_in(report, outbox, report_number, instruments)
+        route, message = self._answer_in(report, kept, report_number, instruments)
         return Numbered(number, message.kind, encoded(route + message.body), report.timestamp)
 
-    def as_reported(self, order: OrderState, outbox: Outbox) -> OrderState:
+    def as_reported(self, order: OrderState, kept: KeptSession) -> OrderState:
         """The order as this session knows it: filled, if a replace has filled it. It searches each report once."""
         if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
             return order
-        for number in range(max(self._searched_end, outbox.first), outbox.end):
-            raw = outbox.raw(number)
+        for number in range(max(self._searched_end, kept.first_report), kept.end_of_reports):
+            raw = kept.report(number)
             if REPLACED_TO_ZERO in raw:
                 report = decode_report(raw)
                 if report.order is not None and is_filled_by_replace(report):
                     self._filled[report.order.order_id] = number
-        self._searched_end = outbox.end
-        if len(self._filled) > 2 * outbox.count:
-            self._filled = {order_id: at for order_id, at in self._filled.items() if at >= outbox.first}
+        self._searched_end = kept.end_of_reports
+        if len(self._filled) > 2 * (kept.end_of_reports - kept.first_report):
+            self._filled = {order_id: at for order_id, at in self._filled.items() if at >= kept.first_report}
         return as_filled(order) if order.order_id in self._filled else order
 
     def _answer_in(
-        self, report: SessionReport, outbox: Outbox, report_number: int, instruments: Mapping[str, Instrument]
+        self, report: SessionReport, kept: KeptSession, report_number: int, instruments: Mapping[str, Instrument]
     ) -> tuple[str, Outgoing]:
         """The route and the message of a report that is no execution."""
-        order = None if report.order is None else self.as_reported(report.order, outbox)
+        order = None if report.order is None else self.as_reported(report.order, kept)
         if report.note is None and report.command is None:
             assert order is not None, "all other reports answer a copy of an order"
             name, asked = report.name or order.client_order_id, order.client_order_id
@@ -154,9 +153,9 @@ class Reports:
         if isinstance(refused, Reject):
             return self._route_of(report, refused.number), refused.message()
         if refused.kind in _RESPONSE_TO and order is None and refused.order is None:
-            earlier = _last_report_of(refused.reference or "", outbox, report_number)
+            earlier = _last_report_of(refused.reference or "", kept, report_number)
             if earlier is not None and earlier.order is not None:
-                order = self.as_reported(earlier.order, outbox)
+                order = self.as_reported(earlier.order, kept)
                 detail = _NOT_CURRENT if refused.reason == Reason.UNKNOWN_ORDER else refused.detail
                 refused = refused._replace(reference=earlier.name, detail=detail)
         message = _refusal_report(refused, exec_id, report.timestamp, self._account, order, instruments)
@@ -179,19 +178,19 @@ class Reports:
 
 def messages_of(kept: KeptSession, instruments: Mapping[str, Instrument]) -> list[Outgoing]:
     """All reports of the session as text."""
-    reports, outbox = Reports(kept), kept.outbox
-    found = [reports.numbered(0, outbox, number, instruments) for number in range(outbox.first, outbox.end)]
+    reports = Reports(kept)
+    found = [reports.numbered(0, kept, number, instruments) for number in range(kept.first_report, kept.end_of_reports)]
     return [Outgoing(report.kind, report.body.decode("latin-1")) for report in found]
 
 
-def _last_report_of(name: str, outbox: Outbox, report_number: int) -> SessionReport | None:
+def _last_report_of(name: str, kept: KeptSession, report_number: int) -> SessionReport | None:
     """The last execution, before this report, of the order that `name` was meant for.
 
     The engine does not find an order by a name that a replace has ended, or by that of a refused replace. The search
     decodes few of the LOOK_BACK reports: those of one chain of requests.
     """
-    oldest = max(outbox.first, report_number - LOOK_BACK)
-    recent = [outbox.raw(number) for number in range(report_number - 1, oldest - 1, -1)]
+    oldest = max(kept.first_report, report_number - LOOK_BACK)
+    recent = [kept.report(number) for number in range(report_number - 1, oldest - 1, -1)]
     order: OrderState | None = None
     marks, steps = _marks_of(name), 0
     for raw in recent:

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from raftbook.engine.exchange import Exchange
 from raftbook.formats.fix import kinds, tags
 from raftbook.formats.fix.codec import Message, Numbered, Outgoing, outgoing
+from raftbook.queries import State
 from raftbook.vocabulary.commands import SessionStep
 
 # The values of BusinessRejectReason (380).
@@ -85,7 +85,7 @@ class Log(Protocol):
     @property
     def origin(self) -> str: ...
     @property
-    def exchange(self) -> Exchange: ...
+    def state(self) -> State: ...
 
     def may_ask(self, outstanding: int, /) -> bool:
         """Whether the client may send one more message, while so many commands are not executed yet."""

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from raftbook.engine.exchange import Exchange
-from raftbook.engine.sessions.session import Session as KeptSession
 from raftbook.formats.fix import orders, tags
 from raftbook.formats.fix.codec import Field, Message, Outgoing, time_text
 from raftbook.formats.fix.echoes import route_back, short_label
 from raftbook.formats.fix.fields import problem_with_assets
 from raftbook.formats.fix.orders import OrderRequest
 from raftbook.formats.json.numbers import decimal_text
+from raftbook.queries import State
+from raftbook.queries.kept_session import KeptSession, current_name_of, order_named, session_by_id
+from raftbook.queries.order_search import Conditions, found_orders, search_size
+from raftbook.queries.orders import remembered_order
+from raftbook.queries.venue import instruments_of, progress_of
 from raftbook.serving.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
 from raftbook.serving.doors.fix.protocol.requests import Named, Refusal, refusal_of
 from raftbook.serving.doors.fix.protocol.service import Log
@@ -20,7 +23,7 @@ from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrd
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import LIVE_STATUSES, Number, OrderStatus, OrderType, Reason, TimeInForce
+from raftbook.vocabulary.types import MAX_INTEGER, Number, OrderStatus, OrderType, Reason, TimeInForce
 
 _NO_SYMBOL: Final = "[N/A]"
 _UNDISCLOSED: Final = "7"
@@ -29,25 +32,24 @@ _MASS_STATUS_TYPES: Final = "12345678"
 _MAX_ID_DIGITS: Final = 18
 
 
-def order_status(message: Message, exchange: Exchange, kept: KeptSession, reports: Reports) -> Outgoing:
+def order_status(message: Message, state: State, kept: KeptSession, reports: Reports) -> Outgoing:
     """The answer to an OrderStatusRequest. OrderID (37) counts before ClOrdID (11). Raises FieldError."""
     more = [(tags.ORD_STATUS_REQ_ID, _optional(message, tags.ORD_STATUS_REQ_ID))]
     order_id = _optional(message, tags.ORDER_ID)
     name = message.name(tags.CL_ORD_ID) if order_id is None else _optional(message, tags.CL_ORD_ID)
     named = Named(name or "", _optional(message, tags.SYMBOL) or _NO_SYMBOL, orders.side_of(message) or _UNDISCLOSED)
     if order_id is not None and order_id.isdecimal() and len(order_id) <= _MAX_ID_DIGITS:
-        order = exchange.order(int(order_id))
-    elif (known_id := exchange.sessions.order_id_of(kept, named.client_order_id)) is not None:
-        order = exchange.order(known_id)
+        order = remembered_order(state, int(order_id))
     else:
-        order = exchange.order_by_client_id(kept.account, named.client_order_id)
+        order = order_named(state, kept, named.client_order_id)
+    time_ns = progress_of(state).time
     if _is_for_other(message, kept):
-        return no_order_report(named, kept.account, exchange.time, orders.FORBIDDEN, more)
+        return no_order_report(named, kept.account, time_ns, orders.FORBIDDEN, more)
     if order is None or order.account != kept.account:
-        return no_order_report(named, kept.account, exchange.time, Reason.UNKNOWN_ORDER, more)
-    order, instrument = reports.as_reported(order, kept.outbox), exchange.instruments[order.symbol]
+        return no_order_report(named, kept.account, time_ns, Reason.UNKNOWN_ORDER, more)
+    order, instrument = reports.as_reported(order, kept), instruments_of(state)[order.symbol]
     asked = named.client_order_id if order_id is None else ""
-    return status_report(order, exchange.time, instrument, _name(order, exchange), more, asked)
+    return status_report(order, time_ns, instrument, current_name_of(state, order), more, asked)
 
 
 class MassStatus:
@@ -57,8 +59,8 @@ class MassStatus:
         """Raises FieldError."""
         self._request_id = message.name(tags.MASS_STATUS_REQ_ID)
         scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
-        self._symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
-        self._side = orders.SIDES.get(side or "")
+        symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
+        self._conditions = Conditions([kept.account], symbol, orders.SIDES.get(side or ""))
         self._log, self._account, self._route = log, kept.account, route
         self._time_ns = 0
         self._instruments: dict[str, Instrument] = {}
@@ -67,17 +69,16 @@ class MassStatus:
             self._reason = orders.FORBIDDEN
         elif scope not in (orders.ONE_SYMBOL, orders.ALL_ORDERS) or not (side is None or side in orders.SIDES):
             self._reason = Reason.INVALID_ORDER
-        elif self._symbol is not None and self._symbol not in log.exchange.instruments:
+        elif symbol is not None and symbol not in instruments_of(log.state):
             self._reason = Reason.UNKNOWN_SYMBOL
-        known = log.exchange.registry.accounts.get(kept.account)
-        self.size = 0 if self._reason or known is None else len(known.open_orders)
+        self.size = 0 if self._reason else search_size(log.state, self._conditions, MAX_INTEGER)
 
     def read(self) -> Iterator[bytes]:
         """The current name and the bytes of each order. The work is left to the iterator."""
-        exchange = self._log.exchange
-        self._time_ns, self._instruments = exchange.time, dict(exchange.instruments)
-        live = () if self._reason else exchange.iterate_orders(self._account, self._symbol, self._side, LIVE_STATUSES)
-        return (b"%b\x01%b" % (_name(order, exchange).encode(), encode_plain(order)) for order in live)
+        state = self._log.state
+        self._time_ns, self._instruments = progress_of(state).time, dict(instruments_of(state))
+        live = () if self._reason else found_orders(state, self._conditions)
+        return (b"%b\x01%b" % (current_name_of(state, order).encode(), encode_plain(order)) for order in live)
 
     def answers(self, found: Sequence[bytes]) -> Iterator[Outgoing]:
         """The reports of what `read` has found. Each is made when it is asked for."""
@@ -96,13 +97,13 @@ class MassStatus:
         return Outgoing(message.kind, self._route + message.body)
 
 
-def with_order(refusal: Refusal, exchange: Exchange, session_id: int, reports: Reports) -> Refusal:
+def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports) -> Refusal:
     """A refused cancel or replace with the order that it names, as that is now. Otherwise it would look rejected."""
-    kept, name = exchange.sessions.get(session_id), refusal.reference or ""
-    order = None if kept is None or name not in kept.names else exchange.order(kept.names[name])
-    if kept is None or order is None or name not in (order.client_order_id, _name(order, exchange)):
+    kept, name = session_by_id(state, session_id), refusal.reference or ""
+    order = None if kept is None else _own_order(state, kept, name)
+    if kept is None or order is None or name not in (order.client_order_id, current_name_of(state, order)):
         return refusal
-    return refusal._replace(order=id_and_status(reports.as_reported(order, kept.outbox)))
+    return refusal._replace(order=id_and_status(reports.as_reported(order, kept)))
 
 
 COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]
@@ -117,42 +118,40 @@ class Completion:
         self._order_ids: dict[str, int] = {}
         """By the ClOrdID of a replace. The next replace may come before that one is executed."""
 
-    def of(
-        self, request: OrderRequest, message: Message, exchange: Exchange, kept: KeptSession
-    ) -> OrderRequest | Refusal:
+    def of(self, request: OrderRequest, message: Message, state: State, kept: KeptSession) -> OrderRequest | Refusal:
         """Raises FieldError."""
         command, fields = request.command, message.fields() if message.has_rare_fields() else []
         if isinstance(command, CancelOrder | ReplaceOrder):
             name = command.client_order_id or ""
-            order_id, named_id = kept.names.get(name) or self._order_ids.get(name), message.unchecked(tags.ORDER_ID)
+            order_id, named_id = kept.order_id_of(name) or self._order_ids.get(name), message.unchecked(tags.ORDER_ID)
             if order_id and named_id and named_id.isdecimal() and named_id.lstrip("0") not in ("", str(order_id)):
                 detail = "OrderID (37) is not that of the order in OrigClOrdID (41); correct it, or leave it out"
                 return refusal_of(message, Reason.INVALID_ORDER, detail)
             if isinstance(command, CancelOrder):
                 return request
-            order = None if order_id is None else exchange.order(order_id)
+            order = None if order_id is None else remembered_order(state, order_id)
             symbol = request.terms.symbol if order is None else order.symbol
             if order is not None:
                 if len(self._order_ids) >= _MOST_NAMES:
                     self._order_ids.clear()
                 self._order_ids[request.name or ""] = order.order_id
-                request = _without_repeats(request, command, order, exchange.instruments[order.symbol])
+                request = _without_repeats(request, command, order, instruments_of(state)[order.symbol])
         else:
             assert isinstance(command, NewOrder | NewList | CancelAll)
             symbol = command.symbol
-        instrument = exchange.instruments.get(symbol or "")
+        instrument = instruments_of(state).get(symbol or "")
         if instrument and (problem := problem_with_assets(fields, instrument.base_asset, instrument.quote_asset)):
             return refusal_of(message, Reason.INVALID_ORDER, problem)
         if isinstance(command, NewOrder | NewList):
             new = command.orders if isinstance(command, NewList) else [command]
-            labeled = [_labeled(one, route_back(fields), exchange, kept) for one in new]
+            labeled = [_labeled(one, route_back(fields), state, kept) for one in new]
             request.command = command._replace(orders=tuple(labeled)) if isinstance(command, NewList) else labeled[0]
         return request
 
 
-def _labeled(order: NewOrder, route: str, exchange: Exchange, kept: KeptSession) -> NewOrder:
+def _labeled(order: NewOrder, route: str, state: State, kept: KeptSession) -> NewOrder:
     """A copy of an order gets the label of that order. So it is still a copy if it comes by another route."""
-    known: Any = exchange.order(kept.names[order.client_order_id]) if order.client_order_id in kept.names else None
+    known: Any = _own_order(state, kept, order.client_order_id)
     if known is not None:
         return order._replace(label=known.label)
     amount = [] if order.spend is None else [(str(tags.CASH_ORDER_QTY), decimal_text(*order.spend))]
@@ -189,5 +188,7 @@ def _is_for_other(message: Message, kept: KeptSession) -> bool:
     return message.get(tags.ACCOUNT) not in (None, kept.account)
 
 
-def _name(order: OrderState, exchange: Exchange) -> str:
-    return exchange.sessions.name_of(order.account, order.order_id) or order.client_order_id
+def _own_order(state: State, kept: KeptSession, name: str) -> OrderState | None:
+    """The order that has or had this ClOrdID in the session."""
+    order_id = kept.order_id_of(name)
+    return None if order_id is None else remembered_order(state, order_id)

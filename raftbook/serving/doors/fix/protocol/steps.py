@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
+from raftbook.queries.kept_session import last_executed_of
 from raftbook.serving.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
 
@@ -40,8 +41,8 @@ class Steps:
         self.outstanding += 1
 
     def review(self) -> None:
-        """It needs no events, so a snapshot may cover the steps."""
-        executed = self._log.exchange.watermarks.get(self._log.origin, 0)
+        """Counts the executed steps, and enters those that wait. It needs no events, so a snapshot does no harm."""
+        executed = last_executed_of(self._log.state, self._log.origin)
         while self._entered and self._entered[0].start <= executed:
             sequences = self._entered.popleft()
             count = min(len(sequences), executed + 1 - sequences.start)
