@@ -292,10 +292,17 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
 async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
     async with Venue() as venue:
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
-        never_arrived = f"|43=Y|122={stamp(time.time() - 1)}"
-        for name, more in (("a", ""), ("b", ""), ("c", never_arrived), ("q", "")):
-            await check(client, [BUY.format(name), cancel_all + more], "150=0", "150=4", "35=r|533=1")
-        await check(client, [BUY.format("d"), cancel_all + "|97=Y"], "150=0", "35=r|531=0")
+        duplicate = f"{cancel_all}|43=Y|122={stamp(time.time() - 1)}"
+        for name in "abq":
+            await check(client, [BUY.format(name), cancel_all], "150=0", "150=4", "35=r|533=1")
+        await check(client, [BUY.format("c"), cancel_all + "|97=Y", duplicate], "150=0", *["35=r|531=0"] * 2)
+        await check(client, ["35=5"], "35=5")
+        lost = client.number  # The node has not read the TestRequest after the Logout.
+        client = await log_on(venue, lost + 1)
+        await expect(client, "35=A", f"35=2|7={lost}")
+        client.number = lost - 1
+        client.send(duplicate)
+        await expect(client, "150=4|11=c", "35=r|533=1")
 
 
 async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():

@@ -58,9 +58,10 @@ LOGOFF_WAIT_S: Final = 0.1
 """How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
 
 READ_A_POLL: Final = 500
-"""How many kept reports a poll reads for a request with PossResend."""
+"""How many kept reports a poll reads for a resent request."""
 
-_ANSWERED_BEFORE: Final = "this request has PossResend (97), and was answered before; to try again, use a new ClOrdID"
+_ANSWERED_BEFORE: Final = "this request is marked as resent, and was answered before; to try again, use a new ClOrdID"
+_MAX_DIGITS: Final = 18
 _ORDER_KINDS: Final = frozenset(ORDER_KINDS)
 _AT_ONCE: Final = frozenset(
     (
@@ -78,7 +79,7 @@ _AT_ONCE: Final = frozenset(
 class _Answered:
     """The names of the requests that kept reports answer without changing an order: refusals and mass cancels.
 
-    The exchange does not remember these names. Only a request with PossResend needs them, so they are read on demand.
+    The exchange does not remember these names. Only a resent request needs them, so they are read on demand.
     """
 
     def __init__(self) -> None:
@@ -302,9 +303,22 @@ class LoggedSession:
             self._answers_end = self._accepted.kept.end_of_reports
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
+    def _may_be_repeated(self, request: Message) -> bool:
+        """Whether only its ClOrdID can show that the session has had the request before.
+
+        That holds with PossResend, and for a mass cancel with PossDup, which may be from before a reset. But the
+        messages in the gap before a Logon are new for certain, so they may use a ClOrdID again.
+        """
+        if request.unchecked(tags.POSS_RESEND) == "Y":
+            return True
+        if request.kind != kinds.ORDER_MASS_CANCEL_REQUEST or request.unchecked(tags.POSS_DUP_FLAG) != "Y":
+            return False
+        number = request.unchecked(tags.MSG_SEQ_NUM) or ""
+        return not (number.isdecimal() and len(number) <= _MAX_DIGITS and int(number) < self._logon.number)
+
     def _knows_names_for(self, request: Message) -> bool:
         """Whether `_was_answered` can judge the request."""
-        if request.unchecked(tags.POSS_RESEND) != "Y":
+        if not self._may_be_repeated(request):
             return True
         end = self._end_of_answers()
         if end == MAX_INTEGER:
@@ -315,7 +329,7 @@ class LoggedSession:
         return True
 
     def _was_answered(self, request: OrderRequest, kept: KeptSession) -> bool:
-        """Whether a kept report answers this request with PossResend, and the exchange would not notice that.
+        """Whether a kept report answers this request, and the exchange would not notice that.
 
         The exchange knows the names of orders. It does not compare the name of a mass cancel with any.
         """
@@ -368,7 +382,9 @@ class LoggedSession:
 
     def _take_request(self, message: Message, kept: KeptSession, next_incoming: int) -> None:
         request = request_of(message, kept.account, self._max_resent_age_s, ages_cancels=self._may_be_forgotten)
-        if isinstance(request, OrderRequest) and message.flag(tags.POSS_RESEND) and self._was_answered(request, kept):
+        if isinstance(request, OrderRequest):
+            message.flag(tags.POSS_RESEND)  # Raises for a value other than Y and N.
+        if isinstance(request, OrderRequest) and self._may_be_repeated(message) and self._was_answered(request, kept):
             request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, _ANSWERED_BEFORE)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
             request = self._completion.of(request, message, self._log.state, kept)
