@@ -1,4 +1,4 @@
-"""The rules of the desk hold at every door. A new door adds its class to traders.py, and its feed to FEEDS."""
+"""The rules of the desk hold at every door. A new door adds its class to traders.py, and its feed to SUBSCRIBERS."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import json
 import socket
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 
@@ -24,12 +25,15 @@ from tests.serving.doors.traders import (
     UNKNOWN,
     V1_DOORS,
 )
+from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.money import MONEY
 from tests.support.sample_orders import bracket
 from tests.support.server import free_listener, serve, with_binance
-from tests.support.stream_client import open_deaf_stream, open_stream
+from tests.support.stream_client import open_deaf_stream
+
+ALWAYS = 10**9
 
 
 def command(**fields):
@@ -61,7 +65,7 @@ def enter(request):
     @asynccontextmanager
     async def enter(key=ALICE, wait_s=30.0, **limits):
         service = await node_with(config_with_keys(**limits), *KEYS)
-        async with serve(with_binance(service)) as url, request.param.open(url, service, key, wait_s) as door:
+        async with request.param.serve(service) as where, request.param.open(where, service, key, wait_s) as door:
             yield service, door
 
     return enter
@@ -80,23 +84,36 @@ async def test_a_revoked_key_enters_nothing(enter):
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 
+@asynccontextmanager
+async def waiting_order(service, door):
+    """Yields the task of an order that waits for the node inside the context.
+
+    It waits for the node to join. A FIX client cannot log on before that, so its order waits for room in the intake.
+    """
+    if door.WAITS_FOR_ROOM:
+        service.busy_answers = ALWAYS
+    else:
+        service.joined.clear()
+    buying = asyncio.create_task(door.buy())
+    await until(lambda: service.is_awaited or 0 < service.busy_answers < ALWAYS)
+    assert orders_of(service) == 0
+    yield buying
+    service.busy_answers = 0
+    service.joined.set()
+
+
 async def test_a_key_that_is_revoked_while_its_order_waits_for_the_node_enters_nothing(enter):
     async with enter() as (service, door):
-        service.joined.clear()
-        buying = asyncio.create_task(door.buy())
-        while not service.is_awaited:  # noqa: ASYNC110 (no event tells it)
-            await asyncio.sleep(0.001)
-        await service.submit([RevokeKey(ALICE.key_id)], wait_s=1)
-        service.joined.set()
-        assert (await buying, orders_of(service)) == (NOT_ALLOWED, 0)
+        async with waiting_order(service, door) as buying:
+            service.execute(RevokeKey(ALICE.key_id))
+        # A Logout would wait behind the order, so FIX only closes the connection.
+        assert (await buying, orders_of(service)) == (NOT_TAKEN if door.WAITS_FOR_ROOM else NOT_ALLOWED, 0)
 
 
-async def test_an_order_that_waits_for_the_node_is_entered_when_it_has_joined(enter):
+async def test_an_order_that_waits_for_the_node_is_entered_when_the_node_takes_it(enter):
     async with enter() as (service, door):
-        service.joined.clear()
-        buying = asyncio.create_task(door.buy())
-        await until(lambda: service.is_awaited)
-        service.joined.set()
+        async with waiting_order(service, door) as buying:
+            assert not buying.done()
         assert (await buying, orders_of(service)) == (ACCEPTED, 1)
 
 
@@ -105,24 +122,37 @@ async def test_a_key_that_may_only_read_enters_nothing(enter):
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 
-@pytest.mark.parametrize("state", ["draining", "is_behind"])
-async def test_a_node_that_leaves_or_is_behind_takes_nothing(enter, state):
+async def test_a_node_that_leaves_takes_nothing(enter):
     async with enter() as (service, door):
-        setattr(service, state, True)
+        service.draining = True
         assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
 
 
-async def test_a_full_intake_takes_nothing_and_the_next_order_may_fit(enter):
+async def test_a_node_that_is_behind_takes_nothing(enter, monkeypatch):
+    async with enter() as (service, door):
+        service.is_behind = True
+        monkeypatch.setattr(MemoryNode, "ready", False)
+        await door.come_again()
+        assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
+
+
+async def test_a_full_intake_takes_nothing_and_the_next_try_may_fit(enter):
     async with enter() as (service, door):
         service.busy_answers = 1
-        assert [await door.buy(), await door.buy(), orders_of(service)] == [TOO_OFTEN, ACCEPTED, 1]
+        if not door.WAITS_FOR_ROOM:
+            assert await door.buy() == TOO_OFTEN
+        assert (await door.buy(), orders_of(service), service.busy_answers) == (ACCEPTED, 1, 0)
 
 
 async def test_a_key_that_asks_too_often_enters_nothing(enter):
     async with enter(key_requests_per_s=3) as (service, door):
-        outcomes = [await door.buy() for _ in range(4)]
-        assert outcomes == [ACCEPTED] * 3 + [TOO_OFTEN]
+        service.wait(1)  # A Logon is a request too.
+        assert [await door.buy() for _ in range(3)] == [ACCEPTED] * 3
+        fourth = asyncio.create_task(door.buy())
+        await asyncio.wait([fourth], timeout=0.2 if door.WAITS_FOR_ROOM else None)
         assert orders_of(service) == 3
+        service.wait(1)
+        assert await fourth == (ACCEPTED if door.WAITS_FOR_ROOM else TOO_OFTEN)
 
 
 async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_may_still_be_executed(enter):
@@ -190,33 +220,63 @@ async def until(condition) -> None:
         await asyncio.sleep(0.001)
 
 
-@pytest.mark.parametrize("path", FEEDS)
-async def test_a_subscriber_that_reads_too_slowly_is_closed_and_forgotten(path):
-    rich = command(op="deposit", account="alice", asset="USD", amount="1000000", reference="w2")
-    service = await node_with(make_config(subscriber_backlog_bytes=4096), rich)
+@asynccontextmanager
+async def over_websocket(path, service):
+    """Yields the figures of the feeds, and a function that reads to the end, and returns its code and reason."""
     app, listener = with_binance(service), free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    figures = app.desk.delivery.figures
     async with serve(app, listener) as url, open_deaf_stream(url, path) as deaf:
+
+        async def ending():
+            deaf.connection.transport.resume_reading()
+            return (await deaf.closing())[1:]
+
         await deaf.connection.send(json.dumps(FEEDS[path](service)))
+        yield app.desk.delivery.figures, ending
+
+
+@asynccontextmanager
+async def over_fix(service):
+    """As `over_websocket`. FIX has no codes, and only the node's log has the reason."""
+    async with Venue(node=service) as venue:
+        client = await venue.log_on()
+        await client.ask(f"35=V|262={'x' * 250}|263=1|264=0|267=1|269=0|146=1|55=SPOT")
+        (connection,) = venue.server.server_state.connections
+
+        async def ending():
+            client.writer.transport.resume_reading()
+            while await client.next():
+                pass
+            return None, connection.session.end_reason
+
+        client.writer.transport.pause_reading()
+        yield venue.app.desk.delivery.figures, ending
+
+
+SUBSCRIBERS = {**{path: partial(over_websocket, path) for path in FEEDS}, "FIX": over_fix}
+
+
+@pytest.mark.parametrize("door", SUBSCRIBERS)
+async def test_a_subscriber_that_reads_too_slowly_is_closed_and_forgotten(door):
+    rich = command(op="deposit", account="alice", asset="USD", amount="1000000", reference="w2")
+    service = await node_with(make_config(subscriber_backlog_bytes=4096), rich)
+    async with SUBSCRIBERS[door](service) as (figures, ending):
         await until(lambda: figures.subscriptions)
         while not figures.dropped:
             await buy_behind_the_doors(service, [orders_of(service)])
             await asyncio.sleep(0)
-        deaf.connection.transport.resume_reading()
-        _, code, reason = await deaf.closing()
-    assert (code, figures.dropped, figures.subscriptions) == (4008, 1, 0)
+        code, reason = await ending()
+    assert (code, figures.dropped, figures.subscriptions) == (None if door == "FIX" else 4008, 1, 0)
     assert "reading too slowly" in reason
 
 
-@pytest.mark.parametrize("path", FEEDS)
-async def test_a_subscriber_of_a_node_that_is_cut_off_is_sent_away(path, monkeypatch):
+@pytest.mark.parametrize("door", SUBSCRIBERS)
+async def test_a_subscriber_of_a_node_that_is_cut_off_is_sent_away(door, monkeypatch):
     for name in ("REVIEW_S", "SPREAD_S"):
         monkeypatch.setattr(f"raftbook.serving.desk.feeds.staleness.{name}", 0.001)
     service = await node_with(make_config())
-    app = with_binance(service)
-    async with serve(app) as url, open_stream(url, path) as client:
-        await client.connection.send(json.dumps(FEEDS[path](service)))
-        await until(lambda: app.desk.delivery.figures.subscriptions)
+    async with SUBSCRIBERS[door](service) as (figures, ending):
+        await until(lambda: figures.subscriptions)
         service.stale_since = 1
-        assert (await client.closing())[1] == 4009
+        code, reason = await ending()
+    assert (code, "majority" in reason) == (None if door == "FIX" else 4009, True)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+import asyncio
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import cbor2
@@ -12,12 +13,15 @@ from websockets.exceptions import ConnectionClosed
 from raftbook.client.transport.binary import AnswerReader
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.json import command_from_fields
-from raftbook.security.signing import STREAM_TARGET
+from raftbook.security.signing import STREAM_TARGET, fix_text_to_sign, sign
 from raftbook.serving.desk.request import random_client_order_id
 from raftbook.vocabulary import encode_command
 from tests.binance.signing import Trader
 from tests.binance.ws_client import WsClient
 from tests.support.api_keys import KeyAuth, headers_for
+from tests.support.fix_text import has
+from tests.support.fix_venue import Venue
+from tests.support.server import serve, with_binance
 from tests.support.stream_client import open_stream
 
 if TYPE_CHECKING:
@@ -53,7 +57,22 @@ def _canceled(report: dict) -> int:
     return sum(event["event"] == "order_canceled" for event in report["events"])
 
 
-class Http:
+class OverHttp:
+    """A door on the node's `api_address`."""
+
+    WAITS_FOR_ROOM = False
+    """Whether the door makes an order wait that the others refuse with TOO_OFTEN."""
+
+    @staticmethod
+    def serve(service):
+        """A context that runs the door, and yields what `open` needs to reach it."""
+        return serve(with_binance(service))
+
+    async def come_again(self) -> None:
+        """Acts as a client that comes to the node now. These doors listen whatever the state of the node is."""
+
+
+class Http(OverHttp):
     """Each door has these methods. `wait_s` is how long a command waits for its report."""
 
     def __init__(self, client: httpx.AsyncClient, wait_s: float) -> None:
@@ -96,7 +115,7 @@ class HttpBatch(Http):
         return _canceled(await self._submit({"op": "cancel_all", "account": "alice"}))
 
 
-class Stream:
+class Stream(OverHttp):
     ENCODING = "json"
     SUBPROTOCOLS = None
 
@@ -146,7 +165,7 @@ class BinaryStream(Stream):
         return answer
 
 
-class BinanceHttp:
+class BinanceHttp(OverHttp):
     """Its wait is fixed: TIMEOUT_S of its orders."""
 
     def __init__(self, client) -> None:
@@ -180,5 +199,60 @@ class BinanceWebSocket(BinanceHttp):
         return len(await self._client.done("openOrders.cancelAll", **self._client.signed(symbol="SPOT")))
 
 
+class Fix:
+    """A trading session. FIX has no answer for a request that is not taken: the connection ends, or the node waits."""
+
+    WAITS_FOR_ROOM = True
+
+    def __init__(self, venue: Venue, key: ApiKey, wait_s: float) -> None:
+        self._venue, self._key, self._wait_s = venue, key, wait_s
+
+    @staticmethod
+    def serve(service):
+        return Venue(node=service)
+
+    @classmethod
+    @asynccontextmanager
+    async def open(cls, venue: Venue, _service, key: ApiKey, wait_s: float):
+        door = cls(venue, key, wait_s)
+        await door._log_on()
+        yield door
+
+    async def _log_on(self) -> None:
+        self._client = await self._venue.connect("alice", "RAFTBOOK")
+        password = sign(self._key.secret, fix_text_to_sign("alice", "RAFTBOOK"))
+        self._client.send(f"35=A|98=0|108=3600|553={self._key.key_id}|554={password}")
+        self._logon_answer = await self._client.next()
+
+    async def come_again(self) -> None:
+        self._venue.door.stop()
+        self._venue.door.start()
+        with suppress(ConnectionRefusedError):
+            await self._log_on()
+
+    async def buy(self) -> str:
+        if has(self._logon_answer, "35=5"):
+            assert "needs a trade key" in self._logon_answer
+            return NOT_ALLOWED
+        self._client.send(f"35=D|11=o{self._client.number}|55=SPOT|54=1|38=1|40=2|44=1|59=1")
+        try:
+            async with asyncio.timeout(self._wait_s):
+                while "|150=4" in (answer := await self._client.next()):
+                    pass  # It is about an earlier order.
+        except TimeoutError:
+            return UNKNOWN
+        if not answer:
+            return NOT_TAKEN
+        return NOT_ALLOWED if "was revoked" in answer else {"0": ACCEPTED, "8": REFUSED}[_field(answer, 150)]
+
+    async def cancel_all(self) -> int:
+        self._client.send("35=q|11=q|530=7")
+        return int(_field(await self._client.next(), 533))
+
+
+def _field(message: str, tag: int) -> str:
+    return message.partition(f"|{tag}=")[2].partition("|")[0]
+
+
 V1_DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream)
-DOORS = (*V1_DOORS, BinanceHttp, BinanceWebSocket)
+DOORS = (*V1_DOORS, BinanceHttp, BinanceWebSocket, Fix)

@@ -24,10 +24,10 @@ class _DeskLog:
 
     def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
         self.origin = desk.origin
+        self._desk = desk
         self._reads = desk.reads
         self._visit = visit
         self._connection = connection
-        self._slices = desk.slices
         self.reading: asyncio.Task[None] | None = None
 
     @property
@@ -39,6 +39,10 @@ class _DeskLog:
         return self._visit.has_room(outstanding) and (caller.is_unrestricted or count_request(caller, self._connection))
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
+        trouble = self._desk.trouble
+        if trouble is not None and any(request is not None for _, request in steps):
+            self._connection.cut(trouble)  # The client sends its requests again at another node.
+            return range(0)
         try:
             return self._visit.enter_for_session(account, steps)
         except (BusyError, StorageFullError) as error:
@@ -50,7 +54,7 @@ class _DeskLog:
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
         async def read() -> None:
             try:
-                then(await self._slices.values(self._visit.caller.name, size, begin))
+                then(await self._desk.slices.values(self._visit.caller.name, size, begin))
                 self._connection.wake()
             except Exception as error:  # noqa: BLE001 (it ends this session and no other)
                 log_out_for(error, "the orders", self._connection)
