@@ -329,6 +329,8 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
     if isinstance(kind, Amount):
         return _read_number(name, kind.lowest_at(feature_level), value)
     if isinstance(kind, Flag):
+        if kind.is_true_or_unset and value is not True:
+            raise _InvalidFieldError(f"{name} must be null or true")
         if type(value) is not bool:
             raise _InvalidFieldError(f"{name} must be true or false")
         return value

@@ -32,6 +32,7 @@ from raftbook.vocabulary.fields import (
     Decimals,
     Duration,
     Encoded,
+    Flag,
     Holidays,
     Index,
     Invitation,
@@ -167,7 +168,7 @@ TAIL: Final = fields_of(NewOrder)[FROZEN_FIELDS:]
 TAIL_LEVELS: Final = [field.added.level for field in TAIL if field.added is not None]
 assert len(TAIL_LEVELS) == len(TAIL), "a field of the tail names its feature level with Added"
 assert sorted(TAIL_LEVELS) == TAIL_LEVELS, "a new field goes at the end"
-assert all(field.is_optional and isinstance(field.kind, Text | Whole | Amount | Word) for field in TAIL)
+assert all(field.is_optional and isinstance(field.kind, Text | Whole | Amount | Word | Flag) for field in TAIL)
 
 _Class = TypeVar("_Class", bound=type)
 

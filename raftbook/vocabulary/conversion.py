@@ -284,7 +284,9 @@ class _Converter:
         elif isinstance(kind, Whole):
             self.convert, self.expected = _time if field.type is Time else index, "an integer"
         elif isinstance(kind, Flag):
-            self.convert, self.expected = {None: False, False: False, True: True}.__getitem__, "True or False"
+            off = None if kind.is_true_or_unset else False
+            flags: dict[object, bool | None] = {None: off, False: off, True: True}
+            self.convert, self.expected = flags.__getitem__, "True or False"
         elif isinstance(kind, Orders):
             self.convert, self.expected = _orders, f"a tuple of 2 or {MOST_LIST_ORDERS} NewOrder"
         elif isinstance(kind, Items):

@@ -20,6 +20,7 @@ from raftbook.vocabulary.command_bytes import field_count, with_short_orders
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, NewList, field_counts
 from raftbook.vocabulary.events import (
     EVENT_CLASSES,
+    LEAST_FIELDS,
     Event,
     OrderState,
     Rejection,
@@ -110,6 +111,24 @@ def write_array_head(out: BytesWriter, length: i64) -> None:
         wide: int = length - 2 * (length & 0x8000_0000)
         out.append(0xDD)
         write_i32_be(out, wide)
+
+
+def add_fields(out: BytesWriter, event_at: i64, place: i64, count: i64) -> None:
+    """Lengthens the event that begins at `event_at` and ends `out`. The caller then writes `count` values.
+
+    The first of them becomes the field at `place`. Fields that the event lacks before that place become nil.
+    """
+    at: int = event_at
+    length: int = out[at] - SHORT_ARRAY
+    if out[at] == _ARRAY_16:
+        at += 2
+        length = out[at]
+    else:
+        assert place + count < 16, "the head of this event would need more bytes"
+    out[at] = out[at] - length + int(place + count)
+    while length < place:
+        out.append(NIL)
+        length += 1
 
 
 def array_head(length: i64) -> bytes:
@@ -312,7 +331,7 @@ def _plain(event: Event) -> list[object]:
         elif isinstance(value, Command):
             number = COMMAND_CLASSES.index(type(value))
             fields[place] = [number, *value[: max(field_count(value), _LEAST_FIELDS[number])]]
-    return without_unset(fields, 0) if isinstance(event, Trade) else fields
+    return without_unset(fields, LEAST_FIELDS[type(event)])
 
 
 def without_unset(fields: Iterable[Any], least: int) -> list[Any]:

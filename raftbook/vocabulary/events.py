@@ -1,7 +1,7 @@
 """Events: what happened, in the order in which it happened. They are the engine's only output.
 
 Every event begins with its `kind`, and has plain values. Prices and quantities are integers in the instrument's units.
-The prices of a contract count from its floor. json_format turns them into decimal strings of the real prices.
+The prices of a contract count from its floor. formats/json turns them into decimal strings of the real prices.
 
 They are msgspec structs, which take half as long to make as named tuples. An event cannot be part of a reference cycle,
 because it holds only immutable values. So the garbage collector need not scan it (`gc=False`).
@@ -13,7 +13,7 @@ log time in nanoseconds. What a schedule causes has the time of its step, which 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, get_type_hints
 
 from msgspec import Struct
 
@@ -34,6 +34,7 @@ from raftbook.vocabulary.fields import (
     Symbol,
     Time,
     Tip,
+    added_in,
 )
 from raftbook.vocabulary.records import (
     AccountRecord,
@@ -527,3 +528,24 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     Rejection,  # clear_rejected
 )
 """By the number of the event's kind."""
+
+
+def place_of(record: type[Struct], name: str) -> int:
+    """The place of a field among those of an event or an order. The first field has the place 0."""
+    return record.__struct_fields__.index(name)
+
+
+def _least_fields(event: type[Event]) -> int:
+    if event is Trade:
+        return place_of(Trade, "maker_fee")
+    is_later = [added_in(hint) is not None for hint in get_type_hints(event, include_extras=True).values()]
+    assert is_later == sorted(is_later), "a new field goes at the end"
+    assert event not in (Rejection, SessionRejection) or not any(is_later), "a refusal cannot get new fields"
+    return is_later.count(False)
+
+
+LEAST_FIELDS: Final = {event: _least_fields(event) for event in dict.fromkeys(EVENT_CLASSES)}
+"""How many fields an event always has, by its class.
+
+The later fields are written up to the last one that is set. So the events of older logs keep their bytes.
+"""

@@ -10,7 +10,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import (
-    TRUE,
+    NIL,
     after_fields,
     are_orders,
     decode_event,
@@ -19,9 +19,11 @@ from raftbook.vocabulary.event_bytes import (
     decode_orders,
     encode_event,
     encode_plain,
+    field_at,
     is_refusal,
     may_be_of_list,
 )
+from raftbook.vocabulary.events import OrderEvent, place_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,8 +39,7 @@ _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "o
 APART: Final = -2
 """An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
 _MARK_BYTES: Final = 24
-_DUPLICATE_BEFORE_END: Final = 2
-"""An `order_accepted` ends with `duplicate` and `prevented_by_order_id`, which have one byte each."""
+_SEQUENCE: Final[i64] = place_of(OrderEvent, "sequence")
 
 QUEUE_CHANGE: Final = Struct("<6q")
 """One change of the queue at a price. Its six integers are:
@@ -298,7 +299,8 @@ class Execution:
         """Of an accepted new order or list: whether it is a copy of an earlier one. O(1) for an order."""
         if self.result is None or (self.order_at <= APART and are_orders(self.result.orders, APART - self.order_at)):
             return bool(getattr(self.events[0], "duplicate", False))
-        return self.event_count == 1 and self.result.events[self.end - _DUPLICATE_BEFORE_END] == TRUE
+        raw = self.result.events  # Only the answer to a copy has no sequence.
+        return self.event_count == 1 and raw[field_at(raw, _SEQUENCE, self.first)] == NIL
 
     def as_bytes(self) -> Execution:
         """The same execution with its events as bytes. O(events) if they are objects."""

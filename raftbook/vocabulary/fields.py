@@ -120,7 +120,13 @@ class Word:
 
 
 class Flag(NamedTuple):
-    """True or false."""
+    """True or false.
+
+    A flag that was added later `is_true_or_unset`: false means the same as no value, and only no value is stored. So a
+    command that does not set the flag keeps its bytes.
+    """
+
+    is_true_or_unset: bool = False
 
 
 class Accounts(NamedTuple):
@@ -324,12 +330,19 @@ def fields_of(command: type) -> tuple[Field, ...]:
     found = []
     for name, declared in get_type_hints(command, include_extras=True).items():
         hint, is_optional = without_none(declared)
-        kind, last = _kind_of(hint), getattr(hint, "__metadata__", (None,))[-1]
-        added = last if isinstance(last, Added) else None
+        kind, added = _kind_of(hint), added_in(hint)
+        if added is not None and isinstance(kind, Flag):
+            kind = Flag(is_true_or_unset=True)
         if added is not None and isinstance(kind, Text | Whole):
             hint = Annotated[hint, schema(kind)]
         found.append(Field(name, kind, is_optional, hint, added))
     return tuple(found)
+
+
+def added_in(declared: Any) -> Added | None:
+    """The `Added` in the type of a field. None if the field has none."""
+    last = getattr(without_none(declared)[0], "__metadata__", (None,))[-1]
+    return last if isinstance(last, Added) else None
 
 
 def without_none(hint: Any) -> tuple[Any, bool]:

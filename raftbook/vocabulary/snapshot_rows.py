@@ -9,7 +9,18 @@ get their turn (turns.py).
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, get_args, get_type_hints
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    NamedTuple,
+    TypeAlias,
+    TypeVar,
+    get_args,
+    get_type_hints,
+)
 
 from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert, defstruct
 
@@ -18,7 +29,7 @@ from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
 from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
-from raftbook.vocabulary.fields import Accounts, Amount, Items, Text, Unit, Whole, without_none
+from raftbook.vocabulary.fields import Accounts, Amount, Flag, Items, Text, Unit, Whole, without_none
 from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord, Schedule, SessionRecord
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
@@ -73,6 +84,8 @@ def _checked(declared: Any) -> Any:
         hint = _OF_UNITS.get(kind, Positive)
     elif isinstance(kind, Amount):
         hint = _DecimalNumber  # A refused order may have any number.
+    elif isinstance(kind, Flag):
+        hint = Literal[True]  # Only a flag that was added later names its kind.
     elif isinstance(kind, Items):
         hint = kind.checked
     elif isinstance(kind, Accounts):

@@ -203,6 +203,8 @@ def render_order(exchange: Exchange, order: OrderState) -> str:
 
 
 def _of_tail(value) -> str:
+    if value is True:
+        return "true"
     return _amount(value) if isinstance(value, Number) else getattr(value, "label", value)
 
 

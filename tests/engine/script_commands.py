@@ -52,7 +52,7 @@ from raftbook.formats.json import command_from_fields
 from raftbook.formats.json.typed.iso_times import parse_time as parse_iso_time
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import TAIL
-from raftbook.vocabulary.fields import Amount, Field, Whole, Word
+from raftbook.vocabulary.fields import Amount, Field, Flag, Whole, Word
 from raftbook.vocabulary.types import DAY_NS
 
 if TYPE_CHECKING:
@@ -290,7 +290,7 @@ def _new_order(
 def _of_tail(field: Field, text: str) -> object:
     if isinstance(field.kind, Word):
         return field.kind.labels[text]
-    return {Whole: int, Amount: _number}.get(type(field.kind), str)(text)
+    return {Whole: int, Amount: _number, Flag: {"true": True}.__getitem__}.get(type(field.kind), str)(text)
 
 
 def _optional(named: dict[str, str], name: str, parse: Callable[[str], Value]) -> Value | None:

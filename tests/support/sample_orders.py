@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftbook.vocabulary.commands import TAIL
-from raftbook.vocabulary.fields import Amount, Whole, Word
+from raftbook.vocabulary.fields import Amount, Flag, Whole, Word
 from raftbook.vocabulary.types import Number
 
 ACME = {"symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0, "tick_size": "0.01", "lot_size": "1"}
@@ -15,6 +15,8 @@ def a_whole_tail():
 
 
 def _example(kind):
+    if isinstance(kind, Flag):
+        return True
     if isinstance(kind, Word):
         return kind.members[-1]
     if isinstance(kind, Whole):

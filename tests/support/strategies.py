@@ -45,6 +45,7 @@ from raftbook.vocabulary.fields import (
     MOST_OFFSET_S,
     PHASE_STATUS,
     Amount,
+    Flag,
     Offset,
     Phase,
     Whole,
@@ -121,6 +122,8 @@ orders_without_tail = orders_by_quantity | st.builds(
 
 
 def values_of(kind):
+    if isinstance(kind, Flag):
+        return st.just(value=True)
     if isinstance(kind, Word):
         return st.sampled_from(kind.members)
     if isinstance(kind, Whole):

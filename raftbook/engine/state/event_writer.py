@@ -8,7 +8,7 @@ chain covers these bytes, and whoever wants an object or JSON makes it from them
 from __future__ import annotations
 
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, cast, final
 
 from librt.strings import BytesWriter, write_i64_le
 from mypy_extensions import mypyc_attr
@@ -34,6 +34,7 @@ from raftbook.vocabulary.event_bytes import (
     NIL,
     SHORT_ARRAY,
     TRUE,
+    add_fields,
     array_head,
     encode_plain,
     without_unset,
@@ -42,9 +43,9 @@ from raftbook.vocabulary.event_bytes import (
     write_refused_command,
     write_text,
 )
-from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.events import EVENT_CLASSES, LEAST_FIELDS, Trade, place_of
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
-from raftbook.vocabulary.types import MAX_INTEGER, EventKind, Number, Reason, Side
+from raftbook.vocabulary.types import MAX_INTEGER, VENUE_LEVEL, EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -60,13 +61,12 @@ if TYPE_CHECKING:
 
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
-_TRADE_HEAD: Final = array_head(16) + bytes((TRADE,))
-_HEAD_WITH_FEES: Final = array_head(18) + bytes((TRADE,))
-_HEAD_WITH_FEE_ASSETS: Final = array_head(20) + bytes((TRADE,))
-_HEAD_IN_CONTRACT: Final = array_head(22) + bytes((TRADE,))
+_TRADE_HEAD: Final = array_head(LEAST_FIELDS[Trade]) + bytes((TRADE,))
+_FEES: Final[i64] = place_of(Trade, "maker_fee")
+_FEE_ASSETS: Final[i64] = place_of(Trade, "maker_fee_asset")
+_CLOSED: Final[i64] = place_of(Trade, "maker_closed_quantity")
 _POSITION_SETTLED_HEAD: Final = array_head(10) + bytes((POSITION_SETTLED,))
-_NO_FEE_ASSETS: Final = bytes((NIL, NIL))
-_place_of: Final = attrgetter("place")
+_place_of_book: Final = attrgetter("place")
 _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
@@ -166,7 +166,7 @@ class Journal:
     """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
 
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
-    has the books with an event in this entry. With `times_volatility`, books note when a volatility auction begins.
+    has the books with an event in this entry. `feature_level` is that of the exchange.
     `tape` gets the public part of the entry. `behind` has the books whose stops must wait for the next entry, by place.
     An uncross calls `on_long_work` now and then. That must not touch the exchange.
     """
@@ -189,6 +189,7 @@ class Journal:
         "auctions",
         "behind",
         "event_count",
+        "feature_level",
         "is_call",
         "last_trade_id",
         "log_index",
@@ -197,7 +198,6 @@ class Journal:
         "on_long_work",
         "tape",
         "time",
-        "times_volatility",
         "touched",
     )
 
@@ -206,7 +206,7 @@ class Journal:
         self.time: i64 = 0
         self.last_trade_id: i64 = 0
         self.auctions: dict[str, OrderBook] = {}
-        self.times_volatility = False
+        self.feature_level: i64 = 1
         self.tape = TapeWriter()
         self.observer: Observer | None = None
         self.event_count: i64 = 0
@@ -315,7 +315,7 @@ class Journal:
             trade.book.trades.append(result.events[trade.first : trade.end])
         self._trades.clear()
         if self.tape.is_on:
-            for book in sorted(self.touched, key=_place_of) if len(self.touched) > 1 else self.touched:
+            for book in sorted(self.touched, key=_place_of_book) if len(self.touched) > 1 else self.touched:
                 self.tape.sequence(book.place, book.sequence)
             result.tape = self.tape.take()
         for book in self.touched:
@@ -411,12 +411,7 @@ class Journal:
         self._order_told = None
         settlement = book.listing.settlement
         side: int = taker.side
-        if settlement is None:
-            out.write(_TRADE_HEAD)
-        elif settlement.contract is not None:
-            out.write(_HEAD_IN_CONTRACT)
-        else:
-            out.write(_HEAD_WITH_FEES if settlement.base_fee_balance is None else _HEAD_WITH_FEE_ASSETS)
+        out.write(_TRADE_HEAD)
         out.write(book.listing.text)
         write_integer(out, self._number(book))
         out.write(self._place)
@@ -428,13 +423,15 @@ class Journal:
         out.append(side)
         out.append(TRUE if in_auction else FALSE)
         if settlement is not None:
+            add_fields(out, first, _FEES, 2)
             _write_number(out, settlement.maker_fee, _fee_decimals(settlement, maker))
             _write_number(out, settlement.taker_fee, _fee_decimals(settlement, taker))
             if settlement.base_fee_balance is not None:
+                add_fields(out, first, _FEE_ASSETS, 2)
                 out.write(encode_plain(_fee_asset(settlement, maker)))
                 out.write(encode_plain(_fee_asset(settlement, taker)))
             elif settlement.contract is not None:
-                out.write(_NO_FEE_ASSETS)
+                add_fields(out, first, _CLOSED, 2)
                 write_integer(out, settlement.maker_closed)
                 write_integer(out, settlement.taker_closed)
         if self.tape.is_on:
@@ -575,7 +572,7 @@ class Journal:
         """Change the status and tell it: the one place where it changes."""
         book.change_status(phase)
         book.volatile_since = NONE
-        if reason is Reason.VOLATILITY and self.times_volatility:
+        if reason is Reason.VOLATILITY and self.feature_level >= VENUE_LEVEL:
             book.volatile_since = self.time
         if phase == AUCTION:
             self.auctions[book.symbol] = book
@@ -629,6 +626,7 @@ class Journal:
     def _write(self, fields: tuple[object, ...]) -> bytes:
         """Write an event that is rare enough to be encoded by a library. Returns its bytes."""
         self.event_count += 1
-        event: bytes = encode_plain(fields)
+        least = LEAST_FIELDS[EVENT_CLASSES[cast("int", fields[0])]]
+        event: bytes = encode_plain(fields if len(fields) == least else without_unset(fields, least))
         self._out.write(event)
         return event

@@ -232,13 +232,13 @@ class State:
     @feature_level.setter
     def feature_level(self, level: int) -> None:
         self.request.feature_level = level
+        self.journal.feature_level = level
         if level > 1:
             self.registry.closed.share()
         if level >= TRANSFER_LIMIT_LEVEL:
             self.funds.share(self.journal.time, self.registry.closed.kept)
         if level >= VENUE_LEVEL:
             self.request.least_price = BELOW_ZERO
-            self.journal.times_volatility = True
         self.journal.tape.is_on = level >= TAPE_LEVEL
         limits = self.work_limits if level >= WORK_LEVEL else NO_WORK_LIMITS
         self.registry.most_matches = limits.matches

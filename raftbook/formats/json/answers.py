@@ -64,6 +64,8 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
     """The type of a field of a record in JSON, and whether the field may be missing."""
     hint, is_optional = without_none(hint)
     arguments = get_args(hint)
+    if hint is bool or arguments[:1] == (bool,):
+        return Literal[True], True
     if get_origin(hint) is Annotated:
         if arguments[1] in _SIGNED or (isinstance(arguments[1], Amount) and arguments[1].lowest_at(NEWEST_LEVEL) < 0):
             return SignedDecimalText, is_optional
@@ -76,8 +78,6 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
         if isinstance(arguments[1], Orders):
             return list[RefusedListOrder], is_optional
         return list[str] if isinstance(arguments[1], Accounts) else hint, is_optional
-    if hint is bool:
-        return Literal[True], True
     if hint is Reason:
         return ReasonWord, is_optional
     if hint is Number:

@@ -15,7 +15,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number, shown
 from raftbook.formats.json.typed.schedule_items import read_items
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed
-from raftbook.vocabulary.fields import Accounts, Amount, Items, Kind, Text, Whole, Word, expected, fields_of
+from raftbook.vocabulary.fields import Accounts, Amount, Flag, Items, Kind, Text, Whole, Word, expected, fields_of
 from raftbook.vocabulary.types import ALL_ACCOUNTS, CLIENT_ORDER_IDS, IDENTIFIER_PATTERN, MOST_ACCOUNTS_OF_KEY, Number
 
 DEFAULT_ACCOUNT: Final = "default"
@@ -94,6 +94,8 @@ class FieldReader:
         if isinstance(self._kind, Whole) and not self._kind.lowest <= value <= self._kind.highest:
             text = str(value) if value.bit_length() <= 128 else "the integer"
             raise self._invalid(f"{text} is out of range")
+        if value is False and isinstance(self._kind, Flag) and self._kind.is_true_or_unset:
+            return None
         return value
 
     def _read_amount(self, text: bytes, lowest: int) -> Number | None:

@@ -15,7 +15,7 @@ from typing import Final
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.formats.json.typed.iso_times import parse_time
-from raftbook.formats.json.typed.spellings import INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
+from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
 from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, shown_mark, split_units
 from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure
 from raftbook.formats.order_files.lines import Line, command_line
@@ -355,7 +355,7 @@ def _fault(row: Row, place: int, field: str) -> str | None:
 
 def _typed(field: str, text: str) -> object:
     """The value as JSON has it: some fields are numbers, true or false. Raises InvalidCommandError."""
-    if field == "post_only":
+    if field in FLAGS:
         return {"true": True, "false": False}.get(text.casefold(), text)
     if field in INTEGERS and text.isdecimal():
         return int(text)

@@ -13,7 +13,7 @@ from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, read_number, shown_mark, split_units
 from raftbook.formats.json.typed.units import is_measure, split_name
 from raftbook.vocabulary.commands import TAIL, NewOrder
-from raftbook.vocabulary.fields import Amount, Whole, fields_of
+from raftbook.vocabulary.fields import Amount, Flag, Whole, fields_of
 
 _OTHER_NAMES: Final[Mapping[str, str]] = {
     "op": "operation",
@@ -55,6 +55,7 @@ _OTHER_VALUES: Final[Mapping[str, Mapping[str, str]]] = {
 NUMBERS: Final = frozenset(field.name for field in fields_of(NewOrder) if isinstance(field.kind, Amount))
 """The fields that hold a decimal number."""
 INTEGERS: Final = frozenset({"order_id", *(field.name for field in TAIL if isinstance(field.kind, Whole))})
+FLAGS: Final = frozenset(field.name for field in fields_of(NewOrder) if isinstance(field.kind, Flag))
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """Control characters, except for tabs and line ends, which cells of a table may have."""
