@@ -30,6 +30,7 @@ from raftbook.vocabulary.events import (
     ScheduleEvent,
     SettlementEvent,
     Trade,
+    place_of,
 )
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, TAPE_LEVEL, EventKind
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 
 _NOBODY: Final = "-"
 """The account and the client order id of every order here."""
-_AFTER_PLACE: Final = 5
+_AFTER_PLACE: Final = place_of(InstrumentEvent, "timestamp") + 1
 """An event about an instrument has its own fields after kind, symbol, sequence, log index and time."""
 
 

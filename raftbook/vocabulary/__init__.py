@@ -7,7 +7,7 @@
     command_bytes.py, entry_bytes.py                   the log: canonical CBOR with a version
     snapshot_rows.py, snapshot_bytes.py                snapshots
     event_bytes.py                                     events, as the digest chain covers them
-    file_names.py                                      the names of files in a node's folder
+    readers/                                           reads single fields where they stand, without making objects
 
     command   [1, type, field, …]                      a field is an integer, a text, true, false, null, a number,
                                                        or an array of texts

@@ -22,11 +22,13 @@ from raftbook.vocabulary.events import (
     EVENT_CLASSES,
     LEAST_FIELDS,
     Event,
+    OrderEvent,
     OrderState,
     Rejection,
     SessionRejection,
     SessionReport,
     Trade,
+    place_of,
 )
 from raftbook.vocabulary.records import Instrument, NodeRecord
 from raftbook.vocabulary.types import EventKind, Reason
@@ -48,6 +50,8 @@ _ARRAY_16: Final = 0xDC
 
 encode_plain: Final = msgspec.msgpack.Encoder().encode
 """An event or an order, or its plain fields, as bytes."""
+NO_VALUE: Final[bytes] = encode_plain(None)
+"""The bytes of a field that is not set."""
 
 # --- Writing ---------------------------------------------------------------------------------------------------------
 
@@ -197,12 +201,16 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
 
 # --- Single fields, read where they stand ----------------------------------------------------------------------------
 
-FIELD_SIZES: Final = bytes([1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 12 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32)
-"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text or an array."""
+FIELD_SIZES: Final = bytes(
+    [1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 4 + [0] * 8 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32
+)
+"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text, bytes or an array."""
+_LENGTH_SIZES: Final = bytes([{0xC4: 1, 0xC5: 2, 0xD9: 1, 0xDA: 2, 0xDC: 2}.get(first, 4) for first in range(256)])
+"""How many bytes after this first byte have the length of bytes, a text or an array."""
 
 
 def after_fields(raw: bytes, at: i64, count: i64) -> i64:
-    """Where the `count` fields end that begin at `at`."""
+    """Where the `count` fields end that begin at `at`. Events have no maps and no floats."""
     while count > 0:
         count -= 1
         size: i64 = FIELD_SIZES[raw[at]]
@@ -211,15 +219,28 @@ def after_fields(raw: bytes, at: i64, count: i64) -> i64:
             if first < NIL:
                 size = 1
                 count += first - SHORT_ARRAY
-            elif first == _TEXT_8:
-                size = 2 + raw[at + 1]
-            elif first == _ARRAY_16:
-                size = 3
-                count += raw[at + 1] << 8 | raw[at + 2]
             else:
-                size = 3 + (raw[at + 1] << 8 | raw[at + 2])
+                end: i64 = at + _LENGTH_SIZES[first]
+                while at < end:
+                    at += 1
+                    size = size << 8 | raw[at]
+                if first >= _ARRAY_16:
+                    count += size
+                    size = 0
+                size += 1
         at += size
     return at
+
+
+def borders_of(raw: bytes, count: i64) -> list[int]:
+    """Where each of `count` events begins, and where the last one ends. Raises IndexError if there are fewer."""
+    borders = [0]
+    at: i64 = 0
+    while count > 0:
+        count -= 1
+        at = after_fields(raw, at, 1)
+        borders.append(at)
+    return borders
 
 
 def field_at(raw: bytes, place: i64, array_at: i64 = 0) -> i64:
@@ -234,12 +255,22 @@ def are_orders(raw: bytes, at: i64) -> bool:
     return raw[at] != _ARRAY_16
 
 
-_FIELDS_BEFORE_LIST: Final = OrderState.__struct_fields__.index("list_id")
+_FIELDS_BEFORE_LIST: Final[i64] = place_of(OrderState, "list_id")
+_ORDER: Final[i64] = place_of(OrderEvent, "order")
 
 
 def may_be_of_list(raw: bytes, at: i64) -> bool:
     """Whether the array that begins there has the orders of a list, or one order with `list_id` or a later field."""
     return are_orders(raw, at) or raw[at + 2] > _FIELDS_BEFORE_LIST
+
+
+def begins_list(raw: bytes, at: i64) -> bool:
+    """Whether the OrderEvent that begins there is about the first order of a list."""
+    at = field_at(raw, _ORDER, at)
+    field_count: i64 = raw[at + 2]
+    if field_count <= _FIELDS_BEFORE_LIST:
+        return False
+    return integer_at(raw, field_at(raw, _FIELDS_BEFORE_LIST, at)) == integer_at(raw, field_at(raw, 0, at))
 
 
 _REFUSALS: Final = bytes([kind is Rejection or kind is SessionRejection for kind in EVENT_CLASSES])
@@ -250,7 +281,7 @@ def is_refusal(raw: bytes, at: i64) -> bool:
     return raw[at] != _ARRAY_16 and _REFUSALS[raw[at + 1]] == 1
 
 
-_REASON: Final = Rejection.__struct_fields__.index("reason")
+_REASON: Final = place_of(Rejection, "reason")
 
 
 def reason_at(raw: bytes, at: i64) -> bytes:
@@ -359,6 +390,11 @@ def split_events(raw: bytes, count: int) -> list[bytes]:
 def kind_of(event: bytes) -> int:
     """The number of its kind."""
     return event[3] if event[0] == _ARRAY_16 else event[1]
+
+
+def kind_at(raw: bytes, at: i64) -> i64:
+    """The number of the kind of the event that begins there."""
+    return raw[at + 3] if raw[at] == _ARRAY_16 else raw[at + 1]
 
 
 def of_kind(events: list[bytes], kind: int) -> list[bytes]:

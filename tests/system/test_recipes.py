@@ -95,6 +95,13 @@ class Sweep(NamedTuple):
         },
     },
     "Add an endpoint": {
+        "raftbook/queries/markets.py": {
+            END: """
+
+def count_trades(state: State, symbol: str) -> int:
+    return len(state.exchange.books[symbol].trades)
+""",
+        },
         "raftbook/serving/doors/v1/http/answers.py": {
             END: '''
 
@@ -105,13 +112,16 @@ class TradeCount(Struct, kw_only=True, forbid_unknown_fields=True):
 ''',
         },
         "raftbook/serving/doors/v1/http/market.py": {
-            AFTER_IMPORTS: "from raftbook.serving.doors.v1.http.answers import TradeCount\n",
+            AFTER_IMPORTS: """\
+from raftbook.queries.markets import count_trades
+from raftbook.serving.doors.v1.http.answers import TradeCount
+""",
             r"^class MarketHandlers\(Handlers\):\n": '''\
     @read_endpoint("/v1/instruments/{symbol}/trade-count", TradeCount, tag="Market")
     async def trade_count(self, _: Request, query: Query) -> Answer:
         """Counts the recent trades of an instrument."""
         log_index = await settle_read(self._desk, query)
-        return Answer({"count": len(self._reads.state.recent_trades(query["symbol"]))}, log_index)
+        return Answer({"count": count_trades(self._reads.state, query["symbol"])}, log_index)
 
 ''',
         },
@@ -121,6 +131,7 @@ class TradeCount(Struct, kw_only=True, forbid_unknown_fields=True):
 
 LIBRARY = """
 from raftbook.engine import AddInstrument, Entry, Exchange, NewOrder, Number, OrderType, Run, Side, Sweep, TimeInForce
+from raftbook.queries.markets import recent_trades
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, decode_command, encode_command, encode_entry, encode_events
 from raftbook.vocabulary.commands import RaiseLevel, Tick
@@ -143,7 +154,7 @@ for level, order in ((4, buy), (5, buy._replace(urgency=2, buys_only=True))):
     assert (events[-1].trade_count, events[-2].last_price) == ((None, None) if level == 4 else (1, 1))
     restored = StateMachine.from_snapshot(machine.to_snapshot())
     assert restored.to_snapshot() == machine.to_snapshot()
-    assert restored.recent_trades("A")[0].maker_quantity == (None if level == 4 else 2)
+    assert recent_trades(restored, "A")[0].maker_quantity == (None if level == 4 else 2)
     kept = restored.exchange.order(1)
     assert (kept.urgency, kept.buys_only) == (order.urgency, order.buys_only)
 """

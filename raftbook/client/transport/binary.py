@@ -13,7 +13,7 @@ from raftbook.formats.binary import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, P
 from raftbook.formats.json import command_from_json, report_to_json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.vocabulary import command_bytes, encode_command
-from raftbook.vocabulary.event_bytes import NIL, without_array_head
+from raftbook.vocabulary.event_bytes import NO_VALUE, without_array_head
 from raftbook.vocabulary.execution import execution_of_bytes
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -107,7 +107,7 @@ class AnswerReader:
             count, events = without_array_head(b"" + answer.events)
             place = answer.origin, answer.sequence, answer.log_index, answer.timestamp
             is_accepted = type(answer) is _Accepted
-            execution = execution_of_bytes(*place, is_accepted, b"" if order[0] == NIL else order, events, count)
+            execution = execution_of_bytes(*place, is_accepted, b"" if order == NO_VALUE else order, events, count)
             report = report_to_json(answer.origin, answer.sequence, execution, self._instruments)
             if answer.warning is not None:
                 report["warning"] = answer.warning

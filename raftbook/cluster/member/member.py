@@ -69,7 +69,6 @@ from raftbook.errors import (
     StateDivergedError,
     StorageFullError,
 )
-from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.cbor import encode_item
@@ -83,6 +82,7 @@ from raftbook.vocabulary.commands import (
     RemoveNode,
     SessionStep,
 )
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import NEWEST_LEVEL, WORK_LEVEL
 
 REPORT_S: Final = 0.25

@@ -12,11 +12,11 @@ from structlog import get_logger
 from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
-from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.formats.json.asset_units import largest_total, warning_of_asset
 from raftbook.vocabulary.commands import AddAsset
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import NO_ORIGIN
 
 _log = get_logger()

@@ -85,13 +85,13 @@ from raftbook.errors import (
     StorageError,
     StorageFullError,
 )
-from raftbook.formats.binary.orders import Submission
 from raftbook.records.feed import Feed
 from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.records import NodeRecord
 from raftbook.vocabulary.types import NEWEST_LEVEL, SIGNING_LEVEL, TradingStatus
 

@@ -8,12 +8,12 @@ from librt.strings import BytesWriter
 from mypy_extensions import i64
 
 from raftbook.formats.binary import ACCEPTED, REJECTED
-from raftbook.vocabulary.event_bytes import NIL, SHORT_ARRAY, array_head, encode_plain, write_array_head, write_integer
+from raftbook.vocabulary.event_bytes import NO_VALUE, array_head, encode_plain, write_array_head, write_integer
 from raftbook.vocabulary.execution import Execution
 
 _FULL_BYTES: Final = 64 << 10
 """A message ends with the answer that makes it this large."""
-_REPORT: Final = SHORT_ARRAY + 9
+_REPORT_FIELDS: Final = 9
 
 
 @final
@@ -36,23 +36,17 @@ class AnswerWriter:
         if execution.origin != self._origin:
             self._origin, self._origin_bytes = execution.origin, encode_plain(execution.origin)
         out = self._out
-        out.append(_REPORT)
+        write_array_head(out, _REPORT_FIELDS)
         write_integer(out, ACCEPTED if execution.accepted else REJECTED)
         write_integer(out, request_id)
         out.write(self._origin_bytes)
         write_integer(out, execution.sequence)
         write_integer(out, execution.log_index)
         write_integer(out, execution.timestamp)
-        if order:
-            out.write(order)
-        else:
-            out.append(NIL)
+        out.write(order or NO_VALUE)
         write_array_head(out, execution.event_count)
         out.write(events)
-        if warning is None:
-            out.append(NIL)
-        else:
-            out.write(encode_plain(warning))
+        out.write(NO_VALUE if warning is None else encode_plain(warning))
         self._added()
 
     def other(self, *fields: object) -> None:

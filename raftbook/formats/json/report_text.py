@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
-from librt.strings import BytesWriter, read_i32_be, read_i64_be, read_i64_le, write_i64_le
+from librt.strings import BytesWriter, read_i64_le
 
 from raftbook.formats.json.numbers import average_units, decimal_text
-from raftbook.formats.json.pieces import IS_COMPILED, NO_PIECE, Piece, escaped, write_decimal, write_whole
+from raftbook.formats.json.pieces import NO_PIECE, Piece, escaped, write_decimal, write_whole
 from raftbook.formats.json.shapes import (
     ANY_INTEGER,
     AVERAGED,
@@ -43,10 +43,11 @@ from raftbook.formats.json.shapes import (
 )
 from raftbook.formats.json.typed.schedule_items import write_items
 from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
-from raftbook.vocabulary.commands import NewOrder
-from raftbook.vocabulary.event_bytes import FALSE, NIL, TRUE, after_fields, are_orders, decode_plain, encode_plain
-from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection
+from raftbook.vocabulary.commands import NO_QUANTITY, NewOrder
+from raftbook.vocabulary.event_bytes import are_orders, decode_plain, encode_plain
+from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection, place_of
 from raftbook.vocabulary.execution import APART
+from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int
 
 
 @final
-class EventText:
+class EventText(Cursor):
     """Reads `raw` from `at` on, and writes it to `out` as JSON.
 
     It remembers what the next text probably needs again: the symbol, the place in the log, and the order. A report
@@ -113,18 +114,15 @@ class EventText:
         "_scratch",
         "_symbol",
         "_time",
-        "at",
         "is_duplicate",
         "out",
         "own_out",
-        "raw",
     )
 
     def __init__(self) -> None:
+        super().__init__()
         self.out = self.own_out = BytesWriter()
         self._scratch = BytesWriter()
-        self.raw = b""
-        self.at: i64 = 0
         self._origin: str | None = None
         """The origin of the last report."""
         self._accepted_head = self._rejected_head = b""
@@ -170,99 +168,12 @@ class EventText:
         self.at = at
         self._order_at = NONE
 
-    # The bytes.
-
-    def _integer(self) -> i64:
-        raw, at = self.raw, self.at
-        value: i64 = raw[at]
-        if value < 0x80:
-            self.at = at + 1
-        elif value == 0xCC:
-            value = raw[at + 1]
-            self.at = at + 2
-        elif value == 0xCD:
-            value = raw[at + 1]
-            value = value << 8 | raw[at + 2]
-            self.at = at + 3
-        elif value == 0xCE:
-            signed: int = read_i32_be(raw, at + 1)
-            value = signed & 0xFFFF_FFFF
-            self.at = at + 5
-        else:
-            assert value == 0xCF, "an integer from 0 to 2**63 - 1"
-            value = read_i64_be(raw, at + 1)
-            self.at = at + 9
-        return value
-
-    def _any_integer(self) -> int:
-        """As `_integer`, but also below zero and from 2**63 on. Programs that use the engine directly may send such."""
-        raw, at = self.raw, self.at
-        first: int = raw[at]
-        if first < 0xCF:
-            return self._integer()
-        if first >= 0xE0:
-            self.at = at + 1
-            return first - 0x100
-        end = at + 1 + (1 << (first & 3))
-        self.at = end
-        return int.from_bytes(raw[at + 1 : end], "big", signed=first != 0xCF)
-
-    def _text_size(self) -> i64:
-        """Reads the head of a text."""
-        raw, at = self.raw, self.at
-        size: i64 = raw[at] - 0xA0
-        self.at = at + 1
-        if size >= 32:
-            size = raw[at + 1]
-            self.at = at + 2
-            if raw[at] == 0xDA:
-                size = size << 8 | raw[at + 2]
-                self.at = at + 3
-        return size
-
-    def _text(self) -> bytes:
-        size = self._text_size()
-        begin = self.at
-        self.at = begin + size
-        return self.raw[begin : begin + size]
-
-    def _copy_text(self, out: BytesWriter) -> None:
-        """The next text, with the quote at its end."""
-        size = self._text_size()
-        raw, begin = self.raw, self.at
-        self.at = begin + size
-        if IS_COMPILED and size <= 16 and begin + 16 <= len(raw):
-            write_i64_le(out, read_i64_le(raw, begin))
-            write_i64_le(out, read_i64_le(raw, begin + 8))
-            out.truncate(len(out) - 16 + size)
-        else:
-            out.write(raw[begin : begin + size])
-        out.append(34)
-
-    def _length(self) -> i64:
-        """The length of an array."""
-        raw, at = self.raw, self.at
-        length: i64 = raw[at] - 0x90
-        self.at = at + 1
-        if length >= 16:
-            length = raw[at + 1]
-            length = length << 8 | raw[at + 2]
-            self.at = at + 3
-        return length
-
-    def _has_value(self) -> bool:
-        """Whether the next field has a value. If not, it is passed over."""
-        if self.raw[self.at] != NIL:
-            return True
-        self.at += 1
-        return False
-
     def _read_symbol(self) -> None:
         at = self.at
         if self._symbol.stands_at(self.raw, at):
             self.at = at + self._symbol.size
             return
-        symbol = self._text()
+        symbol = self.next_text()
         self._symbol = Piece(self.raw[at : self.at], 1, b',"symbol":"' + symbol + b'"')
         instrument = self._instruments.get(symbol.decode())
         if instrument is not None:  # The refusal of an unknown symbol has no amounts of its own.
@@ -279,29 +190,29 @@ class EventText:
     def event(self) -> None:
         """The next event."""
         out = self.out
-        length = self._length()
-        number: i64 = self.raw[self.at]
-        self.at += 1
+        length = self.next_length()
+        number = self.next_integer()
         out.write(_LABELS[number])
         shape = EVENT_SHAPES[number]
         self._names_symbol = True
         if shape.place_index > 1:  # Before log index and time, it may have a symbol and a sequence.
-            if self._has_value():
+            if self.skip_unset(1) == 0:
                 self._read_symbol()
                 out.write(self._symbol.text)
                 self._names_symbol = False
-            if self._has_value():
+            sequence = self.next_integer()
+            if sequence != NONE:
                 out.write(b',"sequence":')
-                write_whole(out, self._integer())
+                write_whole(out, sequence)
         if self._place.stands_at(self.raw, self.at):
             self.at += self._place.size
         else:
-            self._set_place(self._integer(), self._integer())
+            self._set_place(self.next_integer(), self.next_integer())
         out.write(self._place.text)
         if shape is _REFUSAL:
             self._refusal()
         elif shape is _OF_SESSION:
-            self._reason = b',"reason":"' + self._text() + b'"'
+            self._reason = b',"reason":"' + self.next_text() + b'"'
             out.write(self._reason)
         else:
             self._fields(out, shape, shape.place_index + 2, length)
@@ -366,7 +277,7 @@ class EventText:
     def _orders(self) -> None:
         """Those of a list."""
         self.out.write(b',"orders":[')
-        for place in range(self._length()):
+        for place in range(self.next_length()):
             self.order(b",{" if place else b"{")
         self.out.append(93)
 
@@ -375,20 +286,22 @@ class EventText:
         if self.at != self._order_at:
             out, raw = self._scratch, self.raw
             self._order_at = self.at
-            length = self._length()
+            length = self.next_length()
             out.truncate(0)
             out.write(b'"order_id":')
-            write_whole(out, self._integer())
+            write_whole(out, self.next_integer())
             out.write(b',"client_order_id":"')
-            out.write(escaped(self._text()))
+            out.write(escaped(self.next_text()))
             out.write(b'","account":"')
-            self._copy_text(out)
+            self.copy_next_text(out)
+            out.append(34)
             self._order_name = out.getvalue()
             self._read_symbol()
             self._order_symbol = self._symbol.text
             # Eight bytes choose the slot of a piece: those that end with the price, and those that begin after it.
-            end = after_fields(raw, self.at + _PRICE_AT - _SIDE_AT, 1)
-            self._order_terms = self._piece(_SIDE_AT, _PRICE_AT + 1, read_i64_le(raw, end - 8) % _SLOTS + raw[self.at])
+            end = self.end_of_values(_PRICE_AT - _SIDE_AT, 1)
+            slot = read_i64_le(raw, end - 8) % _SLOTS + self.peek_word()
+            self._order_terms = self._piece(_SIDE_AT, _PRICE_AT + 1, slot)
             self._order_amounts = self._piece(_PRICE_AT + 1, length, read_i64_le(raw, end) % _SLOTS)
             self._order_end = self.at
         self.at = self._order_end
@@ -407,36 +320,39 @@ class EventText:
 
     def record(self, shape: Shape) -> None:
         """The fields of the next record, each with a comma in front."""
-        self._fields(self.out, shape, 0, self._length())
+        self._fields(self.out, shape, 0, self.next_length())
 
     def _fields(self, out: BytesWriter, shape: Shape, first: i64, end: i64) -> None:
         """The fields from `first` to before `end`, each with a comma in front."""
-        raw, names, kinds = self.raw, shape.names, shape.kinds
-        at, index, follows_value = self.at, first, False
+        names, kinds = shape.names, shape.kinds
+        index, follows_value = first, False
         filled: i64 = 0
         while index < end:
-            value: i64 = raw[at]
-            if value in (NIL, FALSE):
-                at += 1
-                index += 1
-                follows_value = False
-                continue
             kind: i64 = kinds[index]
-            if kind >= WORD:
-                at += 1
-                while kinds[index + 1] == JOINED:
-                    value = value << 3 | raw[at]
-                    at += 1
-                    index += 1
-                out.write(WORDS[kind - WORD][value])
-            elif kind <= AVERAGED:
-                if value < 0x80:
-                    at += 1
+            if AVERAGED < kind < WORD:
+                unset = self.skip_unset(end - index)
+                if unset > 0:
+                    index += unset
+                    follows_value = False
+                    continue
+                if kind == TEXT:
+                    out.write(names[index])
+                    self.copy_next_text(out)
+                    out.append(34)
                 else:
-                    self.at = at
-                    value = self._integer()
-                    at = self.at
-                if kind == INTEGER:
+                    self._field(out, shape, names[index], kind)
+            else:
+                value = self.next_integer()
+                if value == NONE:
+                    index += 1
+                    follows_value = False
+                    continue
+                if kind >= WORD:
+                    while kinds[index + 1] == JOINED:
+                        value = value << 3 | self.next_integer()
+                        index += 1
+                    out.write(WORDS[kind - WORD][value])
+                elif kind == INTEGER:
                     out.write(names[index])
                     write_whole(out, value)
                 elif self._floor != 0 and kind in (PRICE, AVERAGED):
@@ -449,17 +365,8 @@ class EventText:
                         filled = value
                     elif kind == AVERAGED and filled > 0:
                         _write_average(out, value, filled, self._decimals[PRICE])
-            else:
-                self.at = at
-                if kind == TEXT:
-                    out.write(names[index])
-                    self._copy_text(out)
-                else:
-                    self._field(out, shape, names[index], kind)
-                at = self.at
             index += 1
             follows_value = True
-        self.at = at
 
     def _from_floor(self, out: BytesWriter, name: bytes, kind: i64, value: int, filled: int) -> None:
         """A price of a contract, or the notional of an order that has `filled` so much. Both count from the floor."""
@@ -487,34 +394,34 @@ class EventText:
                 self.record(shape.second)
         elif kind == ESCAPED:
             out.write(name)
-            out.write(escaped(self._text()))
+            out.write(escaped(self.next_text()))
             out.append(34)
         elif kind == FLAG:
-            self.at += 1
+            self.next_flag()
             out.write(name)
             out.write(b"true")
             self.is_duplicate = name == _DUPLICATE
         elif kind == ANY_INTEGER:
             out.write(name)
-            out.write(b"%d" % self._any_integer())
+            out.write(b"%d" % self.next_any_integer())
         elif kind == NUMBER:
-            self._length()
+            self.next_length()
             out.write(name)
-            mantissa = self._any_integer()
-            out.write(decimal_text(mantissa, self._integer()).encode())
+            mantissa = self.next_any_integer()
+            out.write(decimal_text(mantissa, self.next_integer()).encode())
             out.append(34)
         elif kind in (FEE, BOUND):
             out.write(name)
             out.write(
-                decimal_text(self._any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE]).encode()
+                decimal_text(self.next_any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE]).encode()
             )
             out.append(34)
         elif kind == ITEMS:
             out.write(name + self._items(name[2:-2].decode()))
         elif kind == NOT_AFTER:
-            self._not_after = self._any_integer()
+            self._not_after = self.next_any_integer()
         elif kind == DETAIL:
-            self._text()  # The refusal of malformed bytes has the same detail.
+            self.next_text()  # The refusal of malformed bytes has the same detail.
         elif kind == ORDERS:
             out.write(name)
             self._refused_orders(out)
@@ -524,12 +431,10 @@ class EventText:
             self._texts(out)
 
     def _items(self, field: str) -> bytes:
-        begin = self.at
-        self.at = after_fields(self.raw, begin, 1)
-        return _encode_json(write_items(field, decode_plain(self.raw[begin : self.at])))
+        return _encode_json(write_items(field, decode_plain(self.next_values(1))))
 
     def _texts(self, out: BytesWriter) -> None:
-        left = self._length()
+        left = self.next_length()
         separator = 91
         if left == 0:
             out.append(separator)
@@ -537,7 +442,8 @@ class EventText:
             left -= 1
             out.append(separator)
             out.append(34)
-            self._copy_text(out)
+            self.copy_next_text(out)
+            out.append(34)
             separator = 44
         out.append(93)
 
@@ -545,16 +451,16 @@ class EventText:
         """As `_fields`, for a new order that may have no quantity."""
         self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, _QUANTITY_AT)
         first = _QUANTITY_AT
-        if self.raw[self.at : self.at + 3] == b"\x92\x00\x00":
-            self.at += 3
+        if _NO_QUANTITY.stands_at(self.raw, self.at):
+            self.at += _NO_QUANTITY.size
             first += 1
         self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, end)
 
     def _refused_orders(self, out: BytesWriter) -> None:
         """Those of a list, without its symbol and account."""
-        for place in range(self._length()):
-            length = self._length()
-            self.at = after_fields(self.raw, self.at, _NAME_AT)
+        for place in range(self.next_length()):
+            length = self.next_length()
+            self.next_values(_NAME_AT)
             fields = BytesWriter()
             self._new_order(fields, _NAME_AT, length)
             out.write((b",{" if place else b"[{") + fields.getvalue()[1:] + b"}")
@@ -563,8 +469,8 @@ class EventText:
     def _refusal(self) -> None:
         """The fields of the refused command, and why it was refused."""
         out = self.out
-        length = self._length()
-        number = self._integer()
+        length = self.next_length()
+        number = self.next_integer()
         self._not_after = 0
         if number == NEW_ORDER and length >= _WITH_SPEND:
             self._new_order(out, 0, length - 1)
@@ -573,22 +479,21 @@ class EventText:
         self._read_reason(is_command=number != 0)
         out.write(b',"status":"rejected"')
         out.write(self._reason)
-        if self._has_value():
+        if self.skip_unset(1) == 0:
             self.order(_ORDER_MEMBER)
-        self.is_duplicate = self.raw[self.at] == TRUE
-        self.at += 1
+        self.is_duplicate = self.next_flag()
         if self.is_duplicate:
             out.write(_DUPLICATE)
             out.write(b"true")
 
     def _read_reason(self, *, is_command: bool) -> None:
         """The reason of a refusal, and its detail."""
-        end = after_fields(self.raw, self.at, 2)
+        end = self.end_of_values(0, 2)
         raw = self.raw[self.at : end]
         text = _REASONS.get(raw)
         if text is None:
-            reason = self._text()
-            detail = self._text().decode() if self._has_value() else ""
+            reason = self.next_text()
+            detail = self.next_text().decode() if self.skip_unset(1) == 0 else ""
             is_late = reason in _TIMES_PASSED
             if is_late and is_command:
                 detail = words_of_lateness(reason.decode(), detail, self._time, self._not_after)
@@ -600,8 +505,8 @@ class EventText:
 
 
 _ORDER: Final = SHAPES[OrderState]
-_SIDE_AT: Final = OrderState.__struct_fields__.index("side")
-_PRICE_AT: Final = OrderState.__struct_fields__.index("price")
+_SIDE_AT: Final = place_of(OrderState, "side")
+_PRICE_AT: Final = place_of(OrderState, "price")
 _ORDER_MEMBER: Final = b',"order":{'
 _PIECES: Final[dict[tuple[bytes, int], list[Piece]]] = {}
 """By the decimals of their numbers, and the floor of their prices."""
@@ -614,6 +519,7 @@ _OF_SESSION: Final = SHAPES[SessionRejection]
 _DUPLICATE: Final = b',"duplicate":'
 _NAME_AT: Final = NewOrder._fields.index("client_order_id")
 _QUANTITY_AT: Final = NewOrder._fields.index("quantity")
+_NO_QUANTITY: Final = Piece(encode_plain(NO_QUANTITY), 1, b"")
 _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
 """The length of a refused order with `spend`, with its type."""
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())

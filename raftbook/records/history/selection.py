@@ -1,6 +1,6 @@
 """Finds the items among events, and reads the fields that the history needs of them. Pure.
 
-Bytes are read in two ways. Compiled, a walk from field to field takes a fifth of msgspec's time. Interpreted, it takes
+Bytes are read in two ways. Compiled, a walk with a Cursor takes a fifth of msgspec's time. Interpreted, it takes
 five times as long. So each function that reads has both ways, and tests compare them.
 """
 
@@ -34,19 +34,17 @@ from raftbook.vocabulary.codes import (
     TRANSFERRED,
 )
 from raftbook.vocabulary.event_bytes import (
-    SHORT_ARRAY,
-    TRUE,
-    after_fields,
     array_head,
+    begins_list,
+    borders_of,
     decode_trade,
     encode_plain,
-    field_at,
-    integer_at,
+    kind_at,
     kind_of,
     split_events,
-    text_at,
 )
-from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, Trade
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, Trade, TransferEvent, place_of
+from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -54,85 +52,40 @@ if TYPE_CHECKING:
 
 walks: bool = not __file__.endswith((".py", ".pyc"))
 
-# The places of fields in an OrderEvent, an OrderFilled and a Trade.
-_SYMBOL: Final = 1
-_NUMBER: Final = 2
-_TIMESTAMP: Final = 4
-_ORDER: Final = 5
-_FROM_SIDE_TO_STATUS: Final = 9
-"""In an OrderState."""
-_LIST_ID: Final = OrderState.__struct_fields__.index("list_id")
-_MAKER_FEE: Final = Trade.__struct_fields__.index("maker_fee")
-_MAKER_CLOSED: Final = Trade.__struct_fields__.index("maker_closed_quantity")
-_LENGTH_AT: Final = 2
-"""This byte has the number of fields of an order or a trade."""
+# The places of fields. An OrderFilled begins like an OrderEvent, with its trade id in place of the sequence.
+_SEQUENCE: Final[i64] = place_of(OrderEvent, "sequence")
+_LOG_INDEX: Final[i64] = place_of(OrderEvent, "log_index")
+_TIMESTAMP: Final[i64] = place_of(OrderEvent, "timestamp")
+_ORDER: Final[i64] = place_of(OrderEvent, "order")
+_ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
+_ACCOUNT: Final[i64] = place_of(OrderState, "account")
+_SYMBOL: Final[i64] = place_of(OrderState, "symbol")
+_SIDE: Final[i64] = place_of(OrderState, "side")
+_STATUS: Final[i64] = place_of(OrderState, "status")
+_TRADE_SYMBOL: Final[i64] = place_of(Trade, "symbol")
+_TRADE_TIMESTAMP: Final[i64] = place_of(Trade, "timestamp")
+_TRADE_ID: Final[i64] = place_of(Trade, "trade_id")
+_PRICE: Final[i64] = place_of(Trade, "price")
+_QUANTITY: Final[i64] = place_of(Trade, "quantity")
+_MAKER_ORDER_ID: Final[i64] = place_of(Trade, "maker_order_id")
+_MAKER_ACCOUNT: Final[i64] = place_of(Trade, "maker_account")
+_TAKER_ORDER_ID: Final[i64] = place_of(Trade, "taker_order_id")
+_TAKER_ACCOUNT: Final[i64] = place_of(Trade, "taker_account")
+_TAKER_SIDE: Final[i64] = place_of(Trade, "taker_side")
+_AUCTION: Final[i64] = place_of(Trade, "auction")
+_MAKER_FEE: Final[i64] = place_of(Trade, "maker_fee")
+_TAKER_FEE: Final[i64] = place_of(Trade, "taker_fee")
+_MAKER_CLOSED_QUANTITY: Final[i64] = place_of(Trade, "maker_closed_quantity")
+_TAKER_CLOSED_QUANTITY: Final[i64] = place_of(Trade, "taker_closed_quantity")
+_DUPLICATE: Final[i64] = place_of(TransferEvent, "duplicate")
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
-
-# The first bytes of values in MessagePack.
-_SHORT_TEXT: Final = 0xA0
-_NIL: Final = 0xC0
-_BYTES_8: Final = 0xC4
-_UNSIGNED_8: Final = 0xCC
-_SIGNED_8: Final = 0xD0
-_SIGNED_64: Final = 0xD3
-_TEXT_8: Final = 0xD9
-_ARRAY_16: Final = 0xDC
-_ARRAY_32: Final = 0xDD
-_SHORT_NEGATIVE: Final = 0xE0
-
-
-def _end_of(raw: bytes, at: i64) -> i64:
-    """Where the value ends that begins at `at`. Events have no maps and no floats."""
-    count: i64 = 1
-    while count > 0:
-        count -= 1
-        first: i64 = raw[at]
-        at += 1
-        if first < SHORT_ARRAY:
-            continue
-        if first < _SHORT_TEXT:
-            count += first - SHORT_ARRAY
-        elif first < _NIL:
-            at += first - _SHORT_TEXT
-        elif _UNSIGNED_8 <= first <= _SIGNED_64:
-            at += 1 << (first & 3)
-        elif _BYTES_8 <= first <= _ARRAY_32:
-            is_array = first >= _ARRAY_16
-            narrowest: i64 = _ARRAY_16 - 1 if is_array else _TEXT_8 if first >= _TEXT_8 else _BYTES_8
-            size: i64 = 0
-            end = at + (1 << first - narrowest)  # The length takes 1, 2 or 4 bytes.
-            while at < end:
-                size = size << 8 | raw[at]
-                at += 1
-            if is_array:
-                count += size
-            else:
-                at += size
-    return at
-
-
-def _mantissa_at(raw: bytes, at: i64) -> int:
-    """Of the Number that begins there. It may be below zero."""
-    first: int = raw[at + 1]
-    if first < _SIGNED_8:
-        return integer_at(raw, at + 1)
-    if first >= _SHORT_NEGATIVE:
-        return first - 0x100
-    return int.from_bytes(raw[at + 2 : after_fields(raw, at + 1, 1)], "big", signed=True)
 
 
 def _borders(raw: bytes, count: i64) -> list[int]:
     """Where each of `count` events begins, and where the last one ends."""
-    borders = [0]
     if walks:
-        at: i64 = 0
-        while count > 0:
-            count -= 1
-            at = _end_of(raw, at)
-            borders.append(at)
-    else:
-        borders += accumulate(map(len, split_raw(array_head(count) + raw)))
-    return borders
+        return borders_of(raw, count)
+    return [0, *accumulate(map(len, split_raw(array_head(count) + raw)))]
 
 
 @final
@@ -140,6 +93,7 @@ class Fields:
     """What was read last. Each method sets the fields that it names."""
 
     __slots__ = (
+        "_cursor",
         "account",
         "closed",
         "fee",
@@ -162,6 +116,7 @@ class Fields:
     )
 
     def __init__(self) -> None:
+        self._cursor = Cursor()
         self.symbol = self.account = self.maker_account = ""
         self.number: i64 = NONE
         self.log_index: i64 = 0
@@ -184,8 +139,9 @@ class Fields:
     def read_head(self, raw: bytes, begin: i64, end: i64) -> None:
         """`number` and `log_index` of an event about an order."""
         if walks:
-            at = field_at(raw, _NUMBER, begin)
-            self.number, self.log_index = integer_at(raw, at), integer_at(raw, after_fields(raw, at, 1))
+            cursor = self._cursor
+            cursor.open(raw, begin)
+            self.number, self.log_index = cursor.integer(_SEQUENCE), cursor.integer(_LOG_INDEX)
         else:
             head = head_of(raw[begin:end])
             self.number, self.log_index = NONE if head.number is None else head.number, head.log_index
@@ -193,16 +149,13 @@ class Fields:
     def read_order(self, item: bytes) -> None:
         """`timestamp`, `symbol`, `order_id`, `account`, `side` and `status` of an event about an order."""
         if walks:
-            at = field_at(item, _TIMESTAMP)
-            self.timestamp = integer_at(item, at)
-            at = field_at(item, 0, after_fields(item, at, 1))
-            self.order_id = integer_at(item, at)
-            at = after_fields(item, at, 2)
-            self.account = text_at(item, at).decode()
-            at = after_fields(item, at, 1)
-            self.symbol = text_at(item, at).decode()
-            at = after_fields(item, at, 1)
-            self.side, self.status = item[at], item[after_fields(item, at, _FROM_SIDE_TO_STATUS)]
+            cursor = self._cursor
+            cursor.open(item, 0)
+            self.timestamp = cursor.integer(_TIMESTAMP)
+            cursor.open_field(_ORDER)
+            self.order_id = cursor.integer(_ORDER_ID)
+            self.account, self.symbol = cursor.text(_ACCOUNT).decode(), cursor.text(_SYMBOL).decode()
+            self.side, self.status = cursor.integer(_SIDE), cursor.integer(_STATUS)
         else:
             end = decode_end(item)
             order = end.order
@@ -212,35 +165,22 @@ class Fields:
     def read_trade(self, item: bytes) -> None:
         """All but `number`, `log_index` and `status`. `order_id`, `account`, `side`, `fee`, `closed`: the taker's."""
         if walks:
-            at = field_at(item, _SYMBOL)
-            self.symbol = text_at(item, at).decode()
-            at = after_fields(item, at, _TIMESTAMP - _SYMBOL)
-            self.timestamp = integer_at(item, at)
-            at = after_fields(item, at, 1)
-            self.trade_id = integer_at(item, at)
-            at = after_fields(item, at, 1)
-            self.price = integer_at(item, at)
-            at = after_fields(item, at, 1)
-            self.quantity = integer_at(item, at)
-            at = after_fields(item, at, 1)
-            self.maker_order_id = integer_at(item, at)
-            at = after_fields(item, at, 2)
-            self.maker_account = text_at(item, at).decode()
-            at = after_fields(item, at, 1)
-            self.order_id = integer_at(item, at)
-            at = after_fields(item, at, 2)
-            self.account = text_at(item, at).decode()
-            at = after_fields(item, at, 1)
-            self.side = item[at]
-            self.is_bought = self.side == BUY and (at + 1 == len(item) or item[at + 1] != TRUE)
-            at += 2
-            self.is_settled = at < len(item) and item[at] != _NIL
+            cursor = self._cursor
+            cursor.open(item, 0)
+            self.symbol = cursor.text(_TRADE_SYMBOL).decode()
+            self.timestamp, self.trade_id = cursor.integer(_TRADE_TIMESTAMP), cursor.integer(_TRADE_ID)
+            self.price, self.quantity = cursor.integer(_PRICE), cursor.integer(_QUANTITY)
+            self.maker_order_id = cursor.integer(_MAKER_ORDER_ID)
+            self.maker_account = cursor.text(_MAKER_ACCOUNT).decode()
+            self.order_id = cursor.integer(_TAKER_ORDER_ID)
+            self.account = cursor.text(_TAKER_ACCOUNT).decode()
+            self.side = cursor.integer(_TAKER_SIDE)
+            self.is_bought = self.side == BUY and not cursor.flag(_AUCTION)
+            self.is_settled = cursor.has(_MAKER_FEE)
             if self.is_settled:
-                self.maker_fee, self.fee = _mantissa_at(item, at), _mantissa_at(item, after_fields(item, at, 1))
-            self.maker_closed = self.closed = NONE
-            if self.is_settled and item[_LENGTH_AT] > _MAKER_CLOSED:
-                at = after_fields(item, at, _MAKER_CLOSED - _MAKER_FEE)
-                self.maker_closed, self.closed = integer_at(item, at), integer_at(item, after_fields(item, at, 1))
+                self.maker_fee, self.fee = cursor.mantissa(_MAKER_FEE), cursor.mantissa(_TAKER_FEE)
+            self.maker_closed = cursor.integer(_MAKER_CLOSED_QUANTITY)
+            self.closed = cursor.integer(_TAKER_CLOSED_QUANTITY)
         else:
             trade = decode_trade(item)
             self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id
@@ -259,17 +199,17 @@ class Fields:
 def order_id_in(item: bytes) -> i64:
     """The id of the order in an OrderEvent or an OrderFilled."""
     if walks:
-        return integer_at(item, field_at(item, 0, field_at(item, _ORDER)))
+        cursor = Cursor()
+        cursor.open(item, 0)
+        cursor.open_field(_ORDER)
+        return cursor.integer(_ORDER_ID)
     return decode_end_id(item).order.order_id
 
 
-def _begins_list(raw: bytes, begin: i64) -> bool:
-    """Whether the event that begins there is about the first order of a list."""
-    at = field_at(raw, _ORDER, begin)
-    field_count: int = raw[at + _LENGTH_AT]
-    if field_count <= _LIST_ID:
-        return False
-    return integer_at(raw, field_at(raw, _LIST_ID, at)) == integer_at(raw, field_at(raw, 0, at))
+def _repeats_transfer(raw: bytes, begin: i64) -> bool:
+    cursor = Cursor()
+    cursor.open(raw, begin)
+    return cursor.flag(_DUPLICATE)
 
 
 def _order_events(events: bytes, count: int) -> list[OrderEvent]:
@@ -300,14 +240,14 @@ def items_of(
     accepted_at: i64 = 0
     begin: i64 = 0
     for end in _borders(events, event_count)[1:]:
-        kind: i64 = events[begin + 3] if events[begin] == _ARRAY_16 else events[begin + 1]
+        kind = kind_at(events, begin)
         if kind == ORDER_ACCEPTED:
             fields.read_head(events, begin, end)
             if fields.log_index != accepted_at and fields.number != NONE:  # Without a sequence, it is a repetition.
                 accepted_at = fields.log_index
                 fields.read_order(events[begin:end])
                 items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))
-            if fields.number != NONE and _begins_list(events, begin):
+            if fields.number != NONE and begins_list(events, begin):
                 items.append(events[begin:end])
         elif kind == TRADE:
             items.append(events[begin:end])
@@ -324,7 +264,7 @@ def items_of(
             items.append(item)
         elif (
             kind == POSITION_SETTLED
-            or (kind == TRANSFERRED and events[end - 1] != TRUE)  # TRUE marks a repetition.
+            or (kind == TRANSFERRED and not _repeats_transfer(events, begin))
             or (has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED))
         ):
             items.append(events[begin:end])

@@ -18,7 +18,6 @@ from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.errors import NotEnabledError, NotHeldError
-from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.notary.notes import KEY_BYTES, Signer
 from raftbook.records.feed import Feed
 from raftbook.sandbox.memory.history import MemoryHistory
@@ -26,6 +25,7 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionStep
 from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 NODE: Final = NodeConfig(id="n1", peer_address="in-memory.invalid:2", api_address="in-memory.invalid:1")

@@ -17,13 +17,13 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
-from raftbook.formats.binary.orders import Submission
 from raftbook.records.history.worker import process as history_process
 from raftbook.sandbox.market.markets import Values, deposits_for
 from raftbook.serving.process.node import halt
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
 WAIT_S: Final = 6.0

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Final
 
 from raftbook.errors import ProblemError
-from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.security.rate_limits import RequestLimit
 from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 

@@ -15,7 +15,6 @@ from functools import partial
 from typing import Final, cast, final
 
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
-from raftbook.formats.binary.orders import Submission
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
 from raftbook.serving.desk.mass_cancels import cancel_before, with_canceled
@@ -25,6 +24,7 @@ from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.vocabulary.commands import CancelAll, ClearBook, Command
 from raftbook.vocabulary.events import OrderEvent
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
 
 PART: Final = 1_000
 """How many commands of one request are entered at a time."""

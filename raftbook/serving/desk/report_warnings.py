@@ -14,7 +14,6 @@ from string import ascii_letters, digits
 from typing import Final
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
-from raftbook.formats.binary.orders import EncodedOrder, Submission
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
@@ -37,6 +36,7 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
 
 MOST_SUGGESTIONS: Final = 3

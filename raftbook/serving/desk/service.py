@@ -9,11 +9,11 @@ from prometheus_client.core import Metric
 
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
-from raftbook.formats.binary.orders import Submission
 from raftbook.notary.notes import Signer
 from raftbook.serving.desk.reads import Reads
 from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
 
 
 class Service(Reads, Protocol):

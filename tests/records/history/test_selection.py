@@ -12,7 +12,7 @@ from raftbook.records.history import selection
 from raftbook.records.history.postings import Postings
 from raftbook.records.history.selection import items_with
 from raftbook.vocabulary.codes import TRADE
-from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
+from raftbook.vocabulary.event_bytes import after_fields, decode_trade, encode_plain, of_kind
 from tests.records.history.money_market import money_market
 from tests.records.history.played import Played
 
@@ -29,7 +29,7 @@ def test_the_end_of_any_value_is_found(values):
     assert items_with(b"".join(written), len(written), [b"\x91"]) == written  # Each begins with this byte.
     at = 0
     for one in written:
-        assert selection._end_of(b"".join(written), at) == at + len(one)
+        assert after_fields(b"".join(written), at, 1) == at + len(one)
         at += len(one)
 
 

@@ -16,7 +16,8 @@ from mypy_extensions import i64
 from raftbook.formats.json import Json, dumps
 from raftbook.formats.json.pieces import escaped, write_decimal, write_whole
 from raftbook.serving.doors.binance.common import shapes
-from raftbook.vocabulary.event_bytes import TRUE, after_fields, field_at, integer_at, text_at
+from raftbook.vocabulary.events import SET_BY_ENGINE, OrderState, place_of
+from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import Instrument
 
 
@@ -25,8 +26,22 @@ def _words(name: str, words: Mapping[Any, str]) -> dict[int, bytes]:
     return {int(value): f'","{name}":"{word}'.encode() for value, word in words.items()}
 
 
-_NIL: Final = 0xC0
-_SYMBOL_AT: Final[i64] = 3
+_ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
+_CLIENT_ORDER_ID: Final[i64] = place_of(OrderState, "client_order_id")
+_SYMBOL: Final[i64] = place_of(OrderState, "symbol")
+_SIDE: Final[i64] = place_of(OrderState, "side")
+_ORDER_TYPE: Final[i64] = place_of(OrderState, "order_type")
+_TIME_IN_FORCE: Final[i64] = place_of(OrderState, "time_in_force")
+_IS_POST_ONLY: Final[i64] = place_of(OrderState, "post_only")
+_PRICE: Final[i64] = place_of(OrderState, "price")
+_QUANTITY: Final[i64] = place_of(OrderState, "quantity")
+_FILLED_QUANTITY: Final[i64] = place_of(OrderState, "filled_quantity")
+_NOTIONAL: Final[i64] = place_of(OrderState, "notional")
+_STATUS: Final[i64] = place_of(OrderState, "status")
+_STOP_PRICE: Final[i64] = place_of(OrderState, "stop_price")
+_DISPLAY_QUANTITY: Final[i64] = place_of(OrderState, "display_quantity")
+_SELF_TRADE_PREVENTION: Final[i64] = place_of(OrderState, "self_trade_prevention")
+_FIRST_LATER_FIELD: Final[i64] = place_of(OrderState, SET_BY_ENGINE[0])
 _TIMES_IN_FORCE: Final = _words("timeInForce", shapes.TIMES_IN_FORCE)
 _TYPES: Final = _words("type", shapes.ORDER_TYPES)
 _POST_ONLY: Final = _words("type", {0: shapes.POST_ONLY})[0]
@@ -35,24 +50,30 @@ _PREVENTIONS: Final = _words("selfTradePreventionMode", shapes.PREVENTIONS)
 _MILLISECOND_NS: Final[i64] = shapes.MILLISECOND_NS
 
 
+def _opened(order: bytes) -> Cursor:
+    cursor = Cursor()
+    cursor.open(order, 0)
+    return cursor
+
+
 def order_id_in(order: bytes) -> i64:
-    return integer_at(order, field_at(order, 0))
+    return _opened(order).integer(_ORDER_ID)
 
 
 def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
-    """Of any order that is in no list."""
-    out = BytesWriter()
-    _write_names(out, order, None, instrument)
+    """The answer that only names a new order. The order may be of any kind, but not of a list."""
+    out, fields = BytesWriter(), _opened(order)
+    _write_names(out, fields.integer(_ORDER_ID), fields.text(_CLIENT_ORDER_ID), instrument)
     _write_time(out, time)
     out.write(b"}")
     return out.getvalue()
 
 
 def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: Instrument) -> bytes | None:
-    """None if the order is not plain."""
-    out = BytesWriter()
-    _write_names(out, order, None, instrument)
-    if not _write_terms(out, order, instrument):
+    """The whole answer to a new order. None if the order is not plain."""
+    out, fields = BytesWriter(), _opened(order)
+    _write_names(out, fields.integer(_ORDER_ID), fields.text(_CLIENT_ORDER_ID), instrument)
+    if not _write_terms(out, fields, instrument):
         return None
     _write_time(out, time)
     out.write(b',"workingTime":')
@@ -65,15 +86,21 @@ def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: I
 
 
 def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes | None:
-    """`name` is the client's id for the cancel. None if the order is not plain, or is of another instrument."""
-    if text_at(order, field_at(order, _SYMBOL_AT)) != instrument.symbol.encode():
+    """The answer to a cancel. None if the order is not plain, or is of another instrument.
+
+    `name` is the client's id for the cancel.
+    """
+    fields = _opened(order)
+    order_id = fields.integer(_ORDER_ID)
+    client_order_id = fields.text(_CLIENT_ORDER_ID)
+    if fields.text(_SYMBOL) != instrument.symbol.encode():
         return None
     out = BytesWriter()
-    _write_names(out, order, name, instrument)
-    if not _write_terms(out, order, instrument):
+    _write_names(out, order_id, client_order_id if name is None else name.encode(), instrument)
+    if not _write_terms(out, fields, instrument):
         return None
     out.write(b'","origClientOrderId":"')
-    out.write(_client_order_id(order))
+    out.write(escaped(client_order_id))
     _write_time(out, time)
     out.write(b"}")
     return out.getvalue()
@@ -82,58 +109,48 @@ def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrum
 # Each of these but the last leaves a text open, which the next one ends.
 
 
-def _write_names(out: BytesWriter, order: bytes, name: str | None, instrument: Instrument) -> None:
+def _write_names(out: BytesWriter, order_id: i64, name: bytes, instrument: Instrument) -> None:
     out.write(b'{"symbol":"')
     out.write(instrument.symbol.encode())
     out.write(b'","orderId":')
-    write_whole(out, order_id_in(order))
+    write_whole(out, order_id)
     out.write(b',"orderListId":-1,"clientOrderId":"')
-    out.write(_client_order_id(order) if name is None else escaped(name.encode()))
+    out.write(escaped(name))
 
 
-def _write_terms(out: BytesWriter, order: bytes, instrument: Instrument) -> bool:
-    """Reads the fields in the order of OrderState. Returns whether the order is plain."""
+def _write_terms(out: BytesWriter, order: Cursor, instrument: Instrument) -> bool:
+    """Writes the fields from the side on. Returns whether the order is plain; if not, the text is of no use."""
+    if order.field_count > _FIRST_LATER_FIELD:
+        return False
     prices: i64 = instrument.price_decimals
     quantities: i64 = instrument.quantity_decimals
-    side_at = field_at(order, 4)  # After the ids, the account and the symbol. Each of the next four has one byte.
-    side, order_type, time_in_force, post_only = (
-        order[side_at],
-        order[side_at + 1],
-        order[side_at + 2],
-        order[side_at + 3],
-    )
-    price_at = side_at + 4
-    quantity_at = after_fields(order, price_at, 1)
-    filled_at = after_fields(order, quantity_at, 1)
-    notional_at = after_fields(order, filled_at, 2)  # After what is left.
-    status_at = after_fields(order, notional_at, 1)
-    prevention_at = after_fields(order, status_at, 5)  # After the stop price, two quantities and the expire time.
-    if order[status_at + 1] != _NIL or order[status_at + 2] != _NIL or prevention_at + 1 != len(order):
-        return False
-    filled = integer_at(order, filled_at)
+    side = order.integer(_SIDE)
+    order_type = order.integer(_ORDER_TYPE)
+    time_in_force = order.integer(_TIME_IN_FORCE)
+    is_post_only = order.flag(_IS_POST_ONLY)
     out.write(b'","price":"')
-    write_decimal(out, max(0, integer_at(order, price_at)), prices)
+    write_decimal(out, max(0, order.integer(_PRICE)), prices)
     out.write(b'","origQty":"')
-    write_decimal(out, integer_at(order, quantity_at), quantities)
+    write_decimal(out, order.integer(_QUANTITY), quantities)
+    filled = order.integer(_FILLED_QUANTITY)
     out.write(b'","executedQty":"')
     write_decimal(out, filled, quantities)
     out.write(b'","origQuoteOrderQty":"')
     write_decimal(out, 0, prices + quantities)
     out.write(b'","cummulativeQuoteQty":"')
-    write_decimal(out, integer_at(order, notional_at), prices + quantities)
+    write_decimal(out, order.integer(_NOTIONAL), prices + quantities)
+    status = order.integer(_STATUS)
+    if order.has(_STOP_PRICE) or order.has(_DISPLAY_QUANTITY):
+        return False
     out.write(b'","status":"')
-    out.write(shapes.status_word(order[status_at], filled, None).encode())
+    out.write(shapes.status_word(status, filled, None).encode())
     out.write(_TIMES_IN_FORCE[time_in_force])
-    out.write(_POST_ONLY if post_only == TRUE else _TYPES[order_type])
+    out.write(_POST_ONLY if is_post_only else _TYPES[order_type])
     out.write(_SIDES[side])
-    out.write(_PREVENTIONS[order[prevention_at]])
+    out.write(_PREVENTIONS[order.integer(_SELF_TRADE_PREVENTION)])
     return True
 
 
 def _write_time(out: BytesWriter, time: i64) -> None:
     out.write(b'","transactTime":')
     write_whole(out, time // _MILLISECOND_NS)
-
-
-def _client_order_id(order: bytes) -> bytes:
-    return escaped(text_at(order, field_at(order, 1)))

@@ -8,7 +8,6 @@ from typing import Any, Final, final
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING
 from raftbook.formats.binary.answers import AnswerWriter
-from raftbook.formats.binary.orders import EncodedOrder, read_submission
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import command_to_json
 from raftbook.formats.json.decimals import Decimals
@@ -24,6 +23,7 @@ from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, 
 from raftbook.vocabulary.event_bytes import reason_at
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.fields import alternatives
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submission
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Reason
 

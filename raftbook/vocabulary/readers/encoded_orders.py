@@ -1,6 +1,6 @@
 """Checks an order in the bytes of the log, so that it can enter the log without becoming an object.
 
-The checks follow from the declared fields (vocabulary/commands.py). They pass only what `decode_command` passes.
+The checks follow from the declared fields (commands.py). They pass only what `decode_command` passes.
 """
 
 from __future__ import annotations

@@ -8,11 +8,11 @@ from random import Random
 import pytest
 from hypothesis import given
 
-from raftbook.formats.binary.orders import EncodedOrder, read_submission
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import encode_item
 from raftbook.vocabulary.commands import CancelOrder, Malformed, NewOrder, ReplaceOrder
+from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submission
 from tests.support import strategies
 from tests.support.damage import damaged
 from tests.tiers import seeds
