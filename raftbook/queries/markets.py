@@ -45,22 +45,36 @@ def status_of(state: State, symbol: str) -> TradingStatus:
 # --- Books ------------------------------------------------------------------------------------------------------------
 
 
-class Ticker(NamedTuple):
-    """A summary of a book. Each pair has the bids first, and then the asks."""
+def top_of_book(state: State, symbol: str) -> tuple[Level | None, Level | None]:
+    """The best bid and the best ask."""
+    book = state.exchange.books[symbol]
+    bid, ask = book.bids.best, book.asks.best
+    return None if bid is None else (bid.price, bid.quantity), None if ask is None else (ask.price, ask.quantity)
 
+
+class Ticker(NamedTuple):
+    """A summary of a market. `sequence` is that of its last event."""
+
+    status: TradingStatus
     sequence: int
-    best: tuple[Level | None, Level | None]
-    level_counts: tuple[int, int]
-    order_counts: tuple[int, int]
+    best_bid: Level | None
+    best_ask: Level | None
+    last_price: int | None
+    bid_levels: int
+    ask_levels: int
+    resting_orders: int
 
 
 def ticker_of(state: State, symbol: str) -> Ticker:
-    """O(1)."""
     book = state.exchange.books[symbol]
-    bids, asks = book.bids, book.asks
-    bid, ask = bids.best, asks.best
-    best = None if bid is None else (bid.price, bid.quantity), None if ask is None else (ask.price, ask.quantity)
-    return Ticker(book.sequence, best, (len(bids.levels), len(asks.levels)), (bids.order_count, asks.order_count))
+    sizes = len(book.bids.levels), len(book.asks.levels), book.bids.order_count + book.asks.order_count
+    return Ticker(book.status, book.sequence, *top_of_book(state, symbol), book.last_price, *sizes)
+
+
+def book_size(state: State, symbol: str, depth: int, *, by_order: bool) -> int:
+    """The size of a read of the first `depth` levels of each side, or of the first `depth` orders."""
+    book = state.exchange.books[symbol]
+    return sum(min(depth, side.order_count if by_order else len(side.levels)) for side in (book.bids, book.asks))
 
 
 def depth_of(state: State, symbol: str, levels: int | None) -> tuple[list[Level], list[Level]]:

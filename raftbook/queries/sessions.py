@@ -48,6 +48,8 @@ class SessionCounts(NamedTuple):
 def session_counts(state: State) -> SessionCounts:
     """O(sessions)."""
     sessions = state.exchange.sessions.by_id.values()
+    if not sessions:
+        return SessionCounts(0, {}, 0)
     connected = Counter(node for session in sessions if (node := _node_of(session)) is not None)
     with_lost_reports = sum(session.outbox.has_lost_waiting for session in sessions)
     return SessionCounts(len(sessions), dict(sorted(connected.items())), with_lost_reports)

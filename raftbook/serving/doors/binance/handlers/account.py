@@ -85,7 +85,7 @@ async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[J
 async def account(call: Call) -> Json:
     """The status and the balances of the account. Its commission is the highest that it pays in any instrument."""
     state, name = call.reads.state, call.known_signer.account
-    fees = [signer_fees(call, instrument) for instrument in named_instruments(call)]
+    fees = _named_fees(call).values()
     maker, taker = max((maker for maker, _ in fees), default=0), max((taker for _, taker in fees), default=0)
     is_active = account_of(state, name).status is AccountStatus.ACTIVE
     balances = {record.asset: record for record in balances_of(state, name)}
@@ -136,17 +136,22 @@ async def commission(call: Call) -> Json:
 
 
 async def trade_fees(call: Call) -> list[Json]:
-    fees = {instrument.symbol: signer_fees(call, instrument) for instrument in named_instruments(call)}
     return [
         {"symbol": symbol, "makerCommission": shapes.rate_text(maker), "takerCommission": shapes.rate_text(taker)}
-        for symbol, (maker, taker) in fees.items()
+        for symbol, (maker, taker) in _named_fees(call).items()
     ]
 
 
+def _named_fees(call: Call) -> dict[str, FeeRates]:
+    named = named_instruments(call)
+    fees = fees_of(call.reads.state, call.known_signer.account, call.values.get("symbol"))
+    by_symbol = {symbol: (maker, taker) for symbol, maker, taker in fees}
+    return {instrument.symbol: by_symbol[instrument.symbol] for instrument in named}
+
+
 def signer_fees(call: Call, instrument: Instrument) -> FeeRates:
-    fees = fees_of(call.reads.state, call.known_signer.account, instrument.symbol)
-    assert fees is not None, "only instruments with assets are listed"
-    return fees
+    ((_, maker, taker),) = fees_of(call.reads.state, call.known_signer.account, instrument.symbol)
+    return maker, taker
 
 
 # --- Limits ----------------------------------------------------------------------------------------------------------

@@ -7,7 +7,14 @@ from typing import Final, Literal
 
 from raftbook.formats.json import Json, decimal_text
 from raftbook.market_data.aggregates import Aggregate, aggregates_of
-from raftbook.queries.markets import depth_of, kept_trades, last_price_of, recent_trades, status_of, ticker_of
+from raftbook.queries.markets import (
+    depth_of,
+    kept_trades,
+    last_price_of,
+    recent_trades,
+    status_of,
+    top_of_book,
+)
 from raftbook.queries.venue import assets_of, feature_level_of, instruments_of
 from raftbook.records.history.questions import Aggregates, Find, FindAggregates, FoundItem, Page
 from raftbook.serving.desk.reads import Reads
@@ -176,7 +183,7 @@ async def prices(call: Call) -> Json | Items:
 
 
 def best_prices(reads: Reads, instrument: Instrument) -> Json:
-    bid, ask = ticker_of(reads.state, instrument.symbol).best
+    bid, ask = top_of_book(reads.state, instrument.symbol)
     bid_price, bid_quantity = market_shapes.level_to_json(bid or (0, 0), instrument)
     ask_price, ask_quantity = market_shapes.level_to_json(ask or (0, 0), instrument)
     prices = {"bidPrice": bid_price, "bidQty": bid_quantity, "askPrice": ask_price, "askQty": ask_quantity}

@@ -73,11 +73,10 @@ class AccountHandlers(Handlers):
         fees = [
             {
                 "symbol": symbol,
-                "maker_fee": decimal_text(rates[0], FEE_DECIMALS),
-                "taker_fee": decimal_text(rates[1], FEE_DECIMALS),
+                "maker_fee": decimal_text(maker, FEE_DECIMALS),
+                "taker_fee": decimal_text(taker, FEE_DECIMALS),
             }
-            for symbol in instruments_of(state)
-            if (rates := fees_of(state, account, symbol))
+            for symbol, maker, taker in fees_of(state, account)
         ]
         document = {**record_to_json(account_of(state, account)), "fees": fees}
         warning = KnownAccounts(state, caller).warning(account)

@@ -16,10 +16,10 @@ from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.queries import State
 from raftbook.queries.attention import needs_of
 from raftbook.queries.markets import (
+    book_size,
     depth_of,
     indication_of,
     kept_trades,
-    last_price_of,
     listings_of,
     recent_trades,
     shown_orders_of,
@@ -206,8 +206,7 @@ def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Copy:
     """The answer to GET /v1/book, from a state that has the symbol."""
     symbol, level = query["symbol"], query["level"]
     depth = query["depth"] if level == 2 or "depth" in query else MAX_BOOK_ORDERS
-    ticker = ticker_of(state(), symbol)
-    size = sum(min(depth, count) for count in (ticker.level_counts if level == 2 else ticker.order_counts))
+    size = book_size(state(), symbol, depth, by_order=level == 3)
     return Copy(size, lambda: state().index, lambda: _book(state(), symbol, level, depth))
 
 
@@ -223,14 +222,14 @@ def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Js
 
 def _ticker(state: State, instrument: Instrument, days: Days) -> Json:
     symbol, prices, quantities = instrument.symbol, instrument.price_decimals, instrument.quantity_decimals
-    sequence, (bid, ask), (bid_levels, ask_levels), order_counts = ticker_of(state, symbol)
-    json: Json = {"symbol": symbol, "status": status_of(state, symbol).label, "sequence": sequence}
+    status, sequence, bid, ask, last_price, bid_levels, ask_levels, resting_orders = ticker_of(state, symbol)
+    json: Json = {"symbol": symbol, "status": status.label, "sequence": sequence}
     for name, level in (("best_bid", bid), ("best_ask", ask)):
         if level is not None:
             json[name] = [price_text(level[0], instrument), decimal_text(level[1], quantities)]
-    if (last_price := last_price_of(state, symbol)) is not None:
+    if last_price is not None:
         json["last_price"] = price_text(last_price, instrument)
-    json |= {"bid_levels": bid_levels, "ask_levels": ask_levels, "resting_orders": sum(order_counts)}
+    json |= {"bid_levels": bid_levels, "ask_levels": ask_levels, "resting_orders": resting_orders}
     for name, candle in zip(("day", "last_24_hours"), days.days.get(symbol, ()), strict=False):
         if candle is not None:
             json[name] = {
