@@ -196,7 +196,7 @@ class EventText(Cursor):
         shape = EVENT_SHAPES[number]
         self._names_symbol = True
         if shape.place_index > 1:  # Before log index and time, it may have a symbol and a sequence.
-            if self.skip_unset(1) == 0:
+            if self.next_is_set():
                 self._read_symbol()
                 out.write(self._symbol.text)
                 self._names_symbol = False
@@ -479,7 +479,7 @@ class EventText(Cursor):
         self._read_reason(is_command=number != 0)
         out.write(b',"status":"rejected"')
         out.write(self._reason)
-        if self.skip_unset(1) == 0:
+        if self.next_is_set():
             self.order(_ORDER_MEMBER)
         self.is_duplicate = self.next_flag()
         if self.is_duplicate:
@@ -493,7 +493,7 @@ class EventText(Cursor):
         text = _REASONS.get(raw)
         if text is None:
             reason = self.next_text()
-            detail = self.next_text().decode() if self.skip_unset(1) == 0 else ""
+            detail = self.next_text().decode() if self.next_is_set() else ""
             is_late = reason in _TIMES_PASSED
             if is_late and is_command:
                 detail = words_of_lateness(reason.decode(), detail, self._time, self._not_after)

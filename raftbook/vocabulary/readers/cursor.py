@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _IS_COMPILED: Final = not __file__.endswith((".py", ".pyc"))
+_IS_UNSET: Final = bytes([first in (NIL, FALSE) for first in range(256)])
 
 
 class Cursor:
@@ -181,16 +182,20 @@ class Cursor:
         self.at = after_fields(self.raw, begin, count)
         return self.raw[begin : self.at]
 
+    def next_is_set(self) -> bool:
+        """Whether the next value is set. If not, the cursor passes over it."""
+        if self.raw[self.at] != NIL:
+            return True
+        self.at += 1
+        return False
+
     def skip_unset(self, most: i64) -> i64:
-        """Passes over at most so many values that are not set or false. Returns their number."""
-        begin = at = self.at
-        while at < begin + most:
-            first: i64 = self.raw[at]
-            if first not in (NIL, FALSE):
-                break
-            at += 1
-        self.at = at
-        return at - begin
+        """Passes over the next values that are not set or false, but at most `most`. Returns their number."""
+        count: i64 = 0
+        while count < most and _IS_UNSET[self.raw[self.at]]:
+            self.at += 1
+            count += 1
+        return count
 
     def end_of_values(self, words: i64, others: i64) -> i64:
         """Where the next values end: first so many words and flags, then so many of any kind. The cursor stays."""
