@@ -38,14 +38,12 @@ def test_any_choice_of_fields_is_read_by_place(fields):
             assert cursor.integer(place) == value
         elif isinstance(value, str):
             assert cursor.text(place) == value.encode()
-        elif isinstance(value, tuple):
-            assert cursor.mantissa(place) == value[0]
 
 
 @pytest.mark.parametrize("event", [[1, None], [1]])
 def test_a_field_that_is_left_out_is_not_set(event):
     cursor = opened(event)
-    assert (cursor.integer(1), cursor.text(1), cursor.flag(1), cursor.mantissa(1)) == (NONE, b"", False, 0)
+    assert (cursor.integer(1), cursor.text(1), cursor.flag(1)) == (NONE, b"", False)
 
 
 def test_a_cursor_does_not_go_back():

@@ -1,6 +1,6 @@
 """Finds the items among events, and reads the fields that the history needs of them. Pure.
 
-Bytes are read in two ways. Compiled, a walk with a Cursor takes a fifth of msgspec's time. Interpreted, it takes
+Bytes are read in two ways. Compiled, a walk from field to field takes a fifth of msgspec's time. Interpreted, it takes
 five times as long. So each function that reads has both ways, and tests compare them.
 """
 
@@ -43,8 +43,9 @@ from raftbook.vocabulary.event_bytes import (
     kind_of,
     split_events,
 )
-from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, Trade, TransferEvent, place_of
+from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, TransferEvent, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
+from raftbook.vocabulary.readers.main_fields import MainFields
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -52,31 +53,9 @@ if TYPE_CHECKING:
 
 walks: bool = not __file__.endswith((".py", ".pyc"))
 
-# The places of fields. An OrderFilled begins like an OrderEvent, with its trade id in place of the sequence.
-_SEQUENCE: Final[i64] = place_of(OrderEvent, "sequence")
-_LOG_INDEX: Final[i64] = place_of(OrderEvent, "log_index")
-_TIMESTAMP: Final[i64] = place_of(OrderEvent, "timestamp")
 _ORDER: Final[i64] = place_of(OrderEvent, "order")
+"""An OrderFilled has its order in the same place."""
 _ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
-_ACCOUNT: Final[i64] = place_of(OrderState, "account")
-_SYMBOL: Final[i64] = place_of(OrderState, "symbol")
-_SIDE: Final[i64] = place_of(OrderState, "side")
-_STATUS: Final[i64] = place_of(OrderState, "status")
-_TRADE_SYMBOL: Final[i64] = place_of(Trade, "symbol")
-_TRADE_TIMESTAMP: Final[i64] = place_of(Trade, "timestamp")
-_TRADE_ID: Final[i64] = place_of(Trade, "trade_id")
-_PRICE: Final[i64] = place_of(Trade, "price")
-_QUANTITY: Final[i64] = place_of(Trade, "quantity")
-_MAKER_ORDER_ID: Final[i64] = place_of(Trade, "maker_order_id")
-_MAKER_ACCOUNT: Final[i64] = place_of(Trade, "maker_account")
-_TAKER_ORDER_ID: Final[i64] = place_of(Trade, "taker_order_id")
-_TAKER_ACCOUNT: Final[i64] = place_of(Trade, "taker_account")
-_TAKER_SIDE: Final[i64] = place_of(Trade, "taker_side")
-_AUCTION: Final[i64] = place_of(Trade, "auction")
-_MAKER_FEE: Final[i64] = place_of(Trade, "maker_fee")
-_TAKER_FEE: Final[i64] = place_of(Trade, "taker_fee")
-_MAKER_CLOSED_QUANTITY: Final[i64] = place_of(Trade, "maker_closed_quantity")
-_TAKER_CLOSED_QUANTITY: Final[i64] = place_of(Trade, "taker_closed_quantity")
 _DUPLICATE: Final[i64] = place_of(TransferEvent, "duplicate")
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
@@ -89,73 +68,21 @@ def _borders(raw: bytes, count: i64) -> list[int]:
 
 
 @final
-class Fields:
-    """What was read last. Each method sets the fields that it names."""
+class Fields(MainFields):
+    """Reads the fields that MainFields names: with its walks where they are faster, and otherwise with msgspec."""
 
-    __slots__ = (
-        "_cursor",
-        "account",
-        "closed",
-        "fee",
-        "is_bought",
-        "is_settled",
-        "log_index",
-        "maker_account",
-        "maker_closed",
-        "maker_fee",
-        "maker_order_id",
-        "number",
-        "order_id",
-        "price",
-        "quantity",
-        "side",
-        "status",
-        "symbol",
-        "timestamp",
-        "trade_id",
-    )
-
-    def __init__(self) -> None:
-        self._cursor = Cursor()
-        self.symbol = self.account = self.maker_account = ""
-        self.number: i64 = NONE
-        self.log_index: i64 = 0
-        self.timestamp: i64 = 0
-        self.trade_id: i64 = 0
-        self.price: i64 = 0
-        self.quantity: i64 = 0
-        self.order_id: i64 = 0
-        self.maker_order_id: i64 = 0
-        self.side: i64 = 0
-        self.status: i64 = 0
-        self.is_bought = False
-        self.is_settled = False
-        """Whether the trade was backed by money. Only then are the fees set."""
-        self.fee = self.maker_fee = 0
-        self.closed: i64 = NONE
-        self.maker_closed: i64 = NONE
-        """How much of their positions the two sides have closed. NONE outside contracts."""
+    __slots__ = ()
 
     def read_head(self, raw: bytes, begin: i64, end: i64) -> None:
-        """`number` and `log_index` of an event about an order."""
         if walks:
-            cursor = self._cursor
-            cursor.open(raw, begin)
-            self.number, self.log_index = cursor.integer(_SEQUENCE), cursor.integer(_LOG_INDEX)
+            self.walk_head(raw, begin)
         else:
             head = head_of(raw[begin:end])
             self.number, self.log_index = NONE if head.number is None else head.number, head.log_index
 
     def read_order(self, item: bytes) -> None:
-        """`timestamp`, `symbol`, `order_id`, `account`, `side` and `status` of an event about an order."""
         if walks:
-            cursor = self._cursor
-            cursor.open(item, 0)
-            self.timestamp = cursor.integer(_TIMESTAMP)
-            cursor.open_field(_ORDER)
-            self.order_id = cursor.integer(_ORDER_ID)
-            self.account, self.symbol = cursor.text(_ACCOUNT).decode(), cursor.text(_SYMBOL).decode()
-            self.side, self.status = cursor.integer(_SIDE), cursor.integer(_STATUS)
+            self.walk_order(item)
         else:
             end = decode_end(item)
             order = end.order
@@ -163,24 +90,8 @@ class Fields:
             self.symbol, self.side, self.status = order.symbol, order.side, order.status
 
     def read_trade(self, item: bytes) -> None:
-        """All but `number`, `log_index` and `status`. `order_id`, `account`, `side`, `fee`, `closed`: the taker's."""
         if walks:
-            cursor = self._cursor
-            cursor.open(item, 0)
-            self.symbol = cursor.text(_TRADE_SYMBOL).decode()
-            self.timestamp, self.trade_id = cursor.integer(_TRADE_TIMESTAMP), cursor.integer(_TRADE_ID)
-            self.price, self.quantity = cursor.integer(_PRICE), cursor.integer(_QUANTITY)
-            self.maker_order_id = cursor.integer(_MAKER_ORDER_ID)
-            self.maker_account = cursor.text(_MAKER_ACCOUNT).decode()
-            self.order_id = cursor.integer(_TAKER_ORDER_ID)
-            self.account = cursor.text(_TAKER_ACCOUNT).decode()
-            self.side = cursor.integer(_TAKER_SIDE)
-            self.is_bought = self.side == BUY and not cursor.flag(_AUCTION)
-            self.is_settled = cursor.has(_MAKER_FEE)
-            if self.is_settled:
-                self.maker_fee, self.fee = cursor.mantissa(_MAKER_FEE), cursor.mantissa(_TAKER_FEE)
-            self.maker_closed = cursor.integer(_MAKER_CLOSED_QUANTITY)
-            self.closed = cursor.integer(_TAKER_CLOSED_QUANTITY)
+            self.walk_trade(item)
         else:
             trade = decode_trade(item)
             self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id

@@ -1,4 +1,4 @@
-"""The cursor over events. Code outside the vocabulary and the engine reads single fields only with it.
+"""The cursor over events. With it, code outside the vocabulary reads single fields by their names.
 
     _PRICE: Final[i64] = place_of(Trade, "price")
 
@@ -77,16 +77,6 @@ class Cursor:
 
     def flag(self, place: i64) -> bool:
         return self.has(place) and self.raw[self.at] == TRUE
-
-    def mantissa(self, place: i64) -> int:
-        """The mantissa of a Number. It may be below zero. 0 if the field is not set."""
-        if not self.has(place):
-            return 0
-        begin = self.at
-        self.next_length()
-        mantissa = self.next_any_integer()
-        self.at = begin
-        return mantissa
 
     # One value after the other.
 
