@@ -118,10 +118,10 @@ from raftbook.serving.doors.v1.http.answers import TradeCount
 """,
             r"^class MarketHandlers\(Handlers\):\n": '''\
     @read_endpoint("/v1/instruments/{symbol}/trade-count", TradeCount, tag="Market")
-    async def trade_count(self, _: Request, query: Query) -> Answer:
+    async def trade_count(self, _: Request, query: Query) -> HttpAnswer:
         """Counts the recent trades of an instrument."""
         log_index = await settle_read(self._desk, query)
-        return Answer({"count": count_trades(self._reads.state, query["symbol"])}, log_index)
+        return HttpAnswer({"count": count_trades(self._reads.state, query["symbol"])}, log_index)
 
 ''',
         },

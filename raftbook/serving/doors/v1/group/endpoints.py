@@ -23,7 +23,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.accounts import SLICE_ACCOUNTS, of_all_accounts, prices_in
-from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.body import read_document
 from raftbook.serving.doors.v1.reading.query import ASSET, Query, settle_read
 from raftbook.serving.group.owners import KnownKey, Owners
@@ -75,7 +75,7 @@ class GroupHandlers(Handlers):
         await settle_read(self._desk, query)
         asset = query["asset"] or _only_quote_asset(self._reads.state)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             turn = self._desk.slices.turn
             contracts: dict[int, list[str]] = {}
 
@@ -101,7 +101,7 @@ class GroupHandlers(Handlers):
                     await turn()
             ranking = valuation.ranking()
             rows = Items(ranking.accounts, msgspec.structs.asdict)
-            return Answer({**msgspec.structs.asdict(ranking), "accounts": rows}, log_index)
+            return HttpAnswer({**msgspec.structs.asdict(ranking), "accounts": rows}, log_index)
 
         return Reading(SMALL_READING + 1, read)
 
@@ -115,7 +115,7 @@ class GroupHandlers(Handlers):
         problems=(problem_codes.WITH_BODY, problem_codes.READING),
         role=Role.ADMIN,
     )
-    async def read_roster(self, request: Request, _: Query) -> Answer:
+    async def read_roster(self, request: Request, _: Query) -> HttpAnswer:
         """Reads a roster, and returns the account and the deposits of each person. This changes and keeps nothing.
 
         In JSON, `file` is in base64. The caller makes the keys, each with its `key_name`, and submits them and the
@@ -135,7 +135,7 @@ class GroupHandlers(Handlers):
 
         is_complete = await self._each_transfer(add, self._reads.state.index)
         mark_done(roster, earlier, is_complete=is_complete)
-        return Answer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes}, None)
+        return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes}, None)
 
     async def _each_transfer(self, take: Callable[[TransferEvent], None], log_index: int) -> bool:
         """Gives `take` the transfers up to `log_index`. Returns whether the history has all of them."""

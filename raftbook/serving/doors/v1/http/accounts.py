@@ -21,7 +21,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import AccountValue
-from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, ASSET, Query, settle_read
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
@@ -40,13 +40,13 @@ class AccountHandlers(Handlers):
         self._medians = Medians()
 
     @read_endpoint("/v1/assets", list[documents.Asset], tag=_TAG)
-    async def list_assets(self, _: Request, query: Query) -> Answer:
+    async def list_assets(self, _: Request, query: Query) -> HttpAnswer:
         """All assets, in the order in which they were added."""
         log_index = await settle_read(self._desk, query)
-        return Answer([_text(asset) for asset in assets_of(self._reads.state).values()], log_index)
+        return HttpAnswer([_text(asset) for asset in assets_of(self._reads.state).values()], log_index)
 
     @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
-    async def list_balances(self, request: Request, query: Query) -> Answer | Reading:
+    async def list_balances(self, request: Request, query: Query) -> HttpAnswer | Reading:
         """What accounts have, sorted by account and asset. An asset that the account does not have is missing.
 
         Without `account`, the answer has the balances of all accounts that the caller's key is for.
@@ -55,16 +55,16 @@ class AccountHandlers(Handlers):
         await settle_read(self._desk, query)
         if accounts is not None:
             state = self._reads.state
-            return Answer([text for account in accounts for text in _texts(state, account, asset)], state.index)
+            return HttpAnswer([text for account in accounts for text in _texts(state, account, asset)], state.index)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._desk.slices.turn)
-            return Answer(Items(texts, lambda text: text), index)
+            return HttpAnswer(Items(texts, lambda text: text), index)
 
         return Reading(SMALL_READING + 1, read)
 
     @read_endpoint("/v1/accounts/{account}", documents.Account, tag=_TAG)
-    async def get_account(self, request: Request, query: Query) -> Answer:
+    async def get_account(self, request: Request, query: Query) -> HttpAnswer:
         """Returns what an account may do, and which fees it pays. An account needs no registration to exist."""
         account, caller = query["account"], caller_of(request.scope)
         caller.check_account(account)
@@ -80,7 +80,7 @@ class AccountHandlers(Handlers):
         ]
         document = {**record_to_json(account_of(state, account)), "fees": fees}
         warning = KnownAccounts(state, caller).warning(account)
-        return Answer(document if warning is None else {**document, "warning": warning}, log_index)
+        return HttpAnswer(document if warning is None else {**document, "warning": warning}, log_index)
 
     @read_endpoint("/v1/accounts/{account}/value", AccountValue, query=(_IN_ASSET,), tag=_TAG)
     async def get_value(self, request: Request, query: Query) -> Reading:
@@ -94,7 +94,7 @@ class AccountHandlers(Handlers):
         caller_of(request.scope).check_account(account)
         await settle_read(self._desk, query)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             prices = await prices_in(query["asset"], self._desk, self._medians)
             state = self._reads.state
             total, balances, positions = account_worth(state, account, prices)
@@ -110,7 +110,7 @@ class AccountHandlers(Handlers):
                 "balances": {asset: text(worth) for asset, worth in balances.items()},
                 "positions": {symbol: text(worth) for symbol, worth in positions.items()},
             }
-            return Answer(document, state.index)
+            return HttpAnswer(document, state.index)
 
         return Reading(len(instruments_of(self._reads.state)), read)
 

@@ -18,7 +18,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import (
     TRUE,
     Parameter,
@@ -55,7 +55,7 @@ class ClusterHandlers(Handlers):
         self._service = service
 
     @read_endpoint("/v1/cluster", answers.Cluster, tag=_TAG, is_for_joining=True)
-    async def cluster(self, request: Request, query: Query) -> Answer:
+    async def cluster(self, request: Request, query: Query) -> HttpAnswer:
         """The nodes of the cluster as this node sees them, the leader, and whether a majority answers.
 
         `lag` is how many committed entries a node still has to apply. If a node does not answer, its figures are the
@@ -88,10 +88,10 @@ class ClusterHandlers(Handlers):
             **({} if sees_all else {"digests_hidden": True}),
             "nodes": nodes,
         }
-        return Answer(document, log_index)
+        return HttpAnswer(document, log_index)
 
     @read_endpoint("/v1/node", answers.Node, query=(_DIGEST_AT, _STATE_DIGEST), tag=_TAG)
-    async def node(self, request: Request, query: Query) -> Answer:
+    async def node(self, request: Request, query: Query) -> HttpAnswer:
         """The status of this node.
 
         You can also ask for digests, by which nodes are compared. `digest_at=INDEX` adds the chain digest at that log
@@ -114,25 +114,25 @@ class ClusterHandlers(Handlers):
         if query["state_digest"] in TRUE:
             index, digest = await self._service.state_digest()
             document["state_digest"] = {"index": index, "digest": digest}
-        return Answer(document, log_index)
+        return HttpAnswer(document, log_index)
 
     def _conflicts(self) -> dict[str, object]:
         service = self._service
         return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
 
     @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=(problem_codes.NO_KEYS,))
-    async def own_key(self, request: Request, _: Query) -> Answer:
+    async def own_key(self, request: Request, _: Query) -> HttpAnswer:
         """The key of this request: its role and its accounts."""
         record = caller_of(request.scope).record
         if record is None:
             raise ProblemError(400, "no_keys", "no keys are required here, so a request has none")
-        return Answer(record_to_json(record), None)
+        return HttpAnswer(record_to_json(record), None)
 
     @read_endpoint("/v1/keys", list[documents.ApiKey], role=Role.ADMIN, tag="API keys")
-    async def list_keys(self, _: Request, query: Query) -> Answer:
+    async def list_keys(self, _: Request, query: Query) -> HttpAnswer:
         """All keys, including revoked ones, in the order in which they were created."""
         log_index = await settle_read(self._desk, query)
-        return Answer(Items(list(api_keys_of(self._reads.state).values()), record_to_json), log_index)
+        return HttpAnswer(Items(list(api_keys_of(self._reads.state).values()), record_to_json), log_index)
 
     @read_endpoint(
         "/v1/keys/{key_id}/hmac-secret",
@@ -141,7 +141,7 @@ class ClusterHandlers(Handlers):
         role=Role.ADMIN,
         tag="API keys",
     )
-    async def hmac_secret(self, _: Request, query: Query) -> Answer:
+    async def hmac_secret(self, _: Request, query: Query) -> HttpAnswer:
         """Returns the secret with which Binance's clients can sign for a new key.
 
         A node tells it in the first minute after the key was created, so ask at once.
@@ -154,13 +154,13 @@ class ClusterHandlers(Handlers):
         elif record is None or self._service.log_time_now - record.created_at > TELLS_SECRET_NS:
             reason = "it is told in the first minute after the key was created; create another key"
         else:
-            return Answer({"hmac_secret": secret_of(master, record)}, log_index)
+            return HttpAnswer({"hmac_secret": secret_of(master, record)}, log_index)
         raise ProblemError(409, "no_hmac_secret", reason)
 
     @Endpoint("GET", "/healthz", (answers.Alive,), _TAG, role=None)
-    async def alive(self, _: Request, __: Query) -> Answer:
+    async def alive(self, _: Request, __: Query) -> HttpAnswer:
         """Succeeds if the process answers."""
-        return Answer({"status": "alive"}, None)
+        return HttpAnswer({"status": "alive"}, None)
 
     @Endpoint(
         "GET",
@@ -171,13 +171,13 @@ class ClusterHandlers(Handlers):
         problems=({503: ("draining", "no_quorum", "not_caught_up")},),
         role=None,
     )
-    async def ready(self, _: Request, query: Query) -> Answer:
+    async def ready(self, _: Request, query: Query) -> HttpAnswer:
         """Succeeds if the node has caught up with the leader; with `?noleader`, also if there is no leader."""
         service = self._service
         self._desk.check_not_draining()
         leader = service.status().leader
         if service.ready or (leader is None and query["noleader"] in TRUE):
-            return Answer({"status": "ready", "leader": leader}, None)
+            return HttpAnswer({"status": "ready", "leader": leader}, None)
         code, detail = "not_caught_up", "the node is catching up with the leader; use another node, or try again soon"
         if leader is None:
             code = "no_quorum"
@@ -192,10 +192,10 @@ class ClusterHandlers(Handlers):
     # What `raftbook node join` uses.
 
     @read_endpoint("/v1/cluster/invitation", Invitation, tag=_TAG, role=Role.ADMIN, is_for_joining=True)
-    async def invitation(self, _: Request, query: Query) -> Answer:
+    async def invitation(self, _: Request, query: Query) -> HttpAnswer:
         """What a machine needs to join the cluster: a free id, a configuration and the CA's certificate."""
         log_index = await settle_read(self._desk, query)
-        return Answer(asdict(invitation(self._service.config, self._service.nodes)), log_index)
+        return HttpAnswer(asdict(invitation(self._service.config, self._service.nodes)), log_index)
 
     @read_endpoint(
         "/v1/cluster/nodes/{node_id}/certificate",
@@ -206,7 +206,7 @@ class ClusterHandlers(Handlers):
         role=Role.ADMIN,
         is_for_joining=True,
     )
-    async def certificate(self, request: Request, query: Query) -> Answer:
+    async def certificate(self, request: Request, query: Query) -> HttpAnswer:
         """Signs a TLS certificate for a node that belongs to the cluster, for the key in `request`.
 
         Only a node with `ca_key_file` in its configuration can do so.
@@ -226,4 +226,4 @@ class ClusterHandlers(Handlers):
             certificate = certificate_for(config, nodes, node_id, query["request"])
         except CertificateError as error:
             raise ProblemError(400, "certificate_invalid", str(error)) from error
-        return Answer({"certificate": certificate}, log_index)
+        return HttpAnswer({"certificate": certificate}, log_index)

@@ -17,7 +17,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
-from raftbook.serving.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute
+from raftbook.serving.doors.v1.http.endpoint import MANY, Endpoint, EndpointRoute, HttpAnswer
 from raftbook.serving.doors.v1.http.reports import answer_to_unaccepted, status_of
 from raftbook.serving.doors.v1.reading.body import command_reader, read_array, read_command
 from raftbook.serving.doors.v1.reading.query import (
@@ -346,7 +346,7 @@ def command_routes(desk: NodeDesk) -> list[EndpointRoute]:
     ]
 
 
-async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Answer | Response:
+async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> HttpAnswer | Response:
     """Answers 200 with the report if the command was accepted. For the rest, see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     command = desk.completed(caller, await read_command(request, query, op, desk))
@@ -355,11 +355,11 @@ async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> An
     log_index, writer = desk.reads.state.index, desk.writer(caller)
     warning = warnings.of([report]).get(0)
     if report.execution is not None and report.execution.accepted:
-        return Answer(writer.document(report) if warning is None else _warned(writer, report, warning), log_index)
+        return HttpAnswer(writer.document(report) if warning is None else _warned(writer, report, warning), log_index)
     return answer_to_unaccepted(_warned(writer, report, warning), log_index, wait_s)
 
 
-async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> Answer:
+async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> HttpAnswer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     allowed, errors = desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
     warnings = ReportWarnings(desk.reads, caller, allowed)
@@ -371,7 +371,7 @@ async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> Answer
     for place, error in errors.items():  # In rising order, so that each gets its own place.
         told.insert(place, refused_report(error))
     documents = Items(told, lambda one: one() if callable(one) else writer.document(one))
-    return Answer(documents, desk.reads.state.index, status_of(reports))
+    return HttpAnswer(documents, desk.reads.state.index, status_of(reports))
 
 
 def _warned(writer: ReportWriter, report: execution.Report, warning: str | None) -> Json:

@@ -1,6 +1,6 @@
 """Endpoints are declared above their handlers. The route, the parameters and OpenAPI follow from the declaration.
 
-A handler returns an Answer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither is
+A handler returns an HttpAnswer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither is
 refused before the handler runs. A handler that reads much of the state returns a Reading or a Copy.
 """
 
@@ -36,7 +36,7 @@ MANY: Final = "commands"
 """The `command` of an endpoint that takes an array of commands of any kind."""
 
 
-class Answer(NamedTuple):
+class HttpAnswer(NamedTuple):
     """`document` has plain values, Raw JSON and Items. `log_index` is that of the state that was read."""
 
     document: object
@@ -52,7 +52,7 @@ class Reading(NamedTuple):
     """
 
     size: int
-    read: Callable[[], Awaitable[Answer]]
+    read: Callable[[], Awaitable[HttpAnswer]]
 
 
 class Copy(NamedTuple):
@@ -63,8 +63,8 @@ class Copy(NamedTuple):
     make: Callable[[], object]
 
 
-Handler = Callable[[Request, Query], Awaitable[Answer | Reading | Copy | Response]]
-_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[Answer | Reading | Copy | Response]])
+Handler = Callable[[Request, Query], Awaitable[HttpAnswer | Reading | Copy | Response]]
+_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[HttpAnswer | Reading | Copy | Response]])
 
 _DECLARED: Final = "__endpoints__"
 _LONGEST_EMPTY_BODY: Final = 64
@@ -121,7 +121,7 @@ class EndpointRoute(Route):
             result = await handler(request, Query(request, known))
             if isinstance(result, Response):
                 return result
-            if isinstance(result, Answer):
+            if isinstance(result, HttpAnswer):
                 return await _response(request, result, media_type)
             if isinstance(result, Copy):
                 return await _copied(request, result, media_type)
@@ -164,7 +164,7 @@ async def check_no_body(request: Request) -> None:
         malformed("body", f"{which} request takes no body; put its parameters into the query of the URL")
 
 
-async def _response(request: Request, answer: Answer, media_type: str) -> Response:
+async def _response(request: Request, answer: HttpAnswer, media_type: str) -> Response:
     headers = {"Vary": "Accept", **answer.headers}
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)

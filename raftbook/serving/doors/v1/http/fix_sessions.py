@@ -15,7 +15,7 @@ from raftbook.queries import State
 from raftbook.queries.sessions import SessionStatus, risks_of, sessions_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, check_no_body, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, check_no_body, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, READ_WAIT_S, TRUE, Query, flag_parameter, settle_read
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.types import DROP_COPY_SUFFIX, Role, SessionAction, SessionType
@@ -43,7 +43,7 @@ def _control_endpoint(method: str, path: str, *, may_lose_reports: bool) -> Endp
 
 class FixSessionHandlers(Handlers):
     @read_endpoint("/v1/fix/sessions", list[answers.FixSession], query=(ACCOUNT,), tag=_TAG)
-    async def list_fix_sessions(self, request: Request, query: Query) -> Answer:
+    async def list_fix_sessions(self, request: Request, query: Query) -> HttpAnswer:
         """The trading and drop copy sessions, sorted by their CompIDs.
 
         Without `account`, the answer has the sessions of all accounts that the caller's key is for.
@@ -51,10 +51,10 @@ class FixSessionHandlers(Handlers):
         accounts = caller_of(request.scope).accounts_for(query["account"])
         log_index = await settle_read(self._desk, query)
         sessions = sorted(sessions_of(self._reads.state, accounts), key=self._names)
-        return Answer(Items(sessions, self._document), log_index)
+        return HttpAnswer(Items(sessions, self._document), log_index)
 
     @_control_endpoint("POST", "/end", may_lose_reports=False)
-    async def end_fix_session(self, request: Request, query: Query) -> Answer:
+    async def end_fix_session(self, request: Request, query: Query) -> HttpAnswer:
         """Closes the connection of a session, without Logout.
 
         The client can log on again with its usual numbers, and loses no report. If its Logon had 8013=Y, its orders
@@ -63,7 +63,7 @@ class FixSessionHandlers(Handlers):
         return await self._control(request, query, SessionAction.END)
 
     @_control_endpoint("POST", "/reset", may_lose_reports=True)
-    async def reset_fix_session(self, request: Request, query: Query) -> Answer:
+    async def reset_fix_session(self, request: Request, query: Query) -> HttpAnswer:
         """Closes the connection of a session, and sets the numbers of both sides to 1.
 
         Waiting reports follow the next Logon. Those that were sent cannot be resent afterwards. So this needs
@@ -72,7 +72,7 @@ class FixSessionHandlers(Handlers):
         return await self._control(request, query, SessionAction.RESET)
 
     @_control_endpoint("DELETE", "", may_lose_reports=True)
-    async def forget_fix_session(self, request: Request, query: Query) -> Answer:
+    async def forget_fix_session(self, request: Request, query: Query) -> HttpAnswer:
         """Closes the connection of a session, and drops the session with its reports. Returns its last state.
 
         Its open orders stay, and belong to no session. This needs `accept_report_loss` if the session has reports, open
@@ -80,7 +80,7 @@ class FixSessionHandlers(Handlers):
         """
         return await self._control(request, query, SessionAction.FORGET)
 
-    async def _control(self, request: Request, query: Query, action: SessionAction) -> Answer:
+    async def _control(self, request: Request, query: Query, action: SessionAction) -> HttpAnswer:
         await check_no_body(request)
         self._desk.check_not_draining()
         await self._desk.catch_up(None, is_linearizable=True, wait_s=READ_WAIT_S)  # The checks need the latest state.
@@ -97,7 +97,7 @@ class FixSessionHandlers(Handlers):
         )
         state = self._reads.state
         kept = (one for one in sessions_of(state, [session.account]) if one.session_id == session.session_id)
-        return Answer(self._document(next(kept, session._replace(forget_at=None))), state.index)
+        return HttpAnswer(self._document(next(kept, session._replace(forget_at=None))), state.index)
 
     def _find(self, sender: str, target: str) -> SessionStatus:
         sessions = {self._names(one): one for one in sessions_of(self._reads.state)}

@@ -36,7 +36,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
-from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import (
     ACCOUNT,
     ASSET,
@@ -89,12 +89,12 @@ async def answer_from_history(
     what: _What,
     write: Callable[[FoundItem], object],
     **conditions: Any,
-) -> Answer:
+) -> HttpAnswer:
     """What meets the conditions, `symbol` and `order_id`, on the page that the parameters PAGE name."""
     question = _question(query, what, **conditions)
     log_index = await _settle_page(desk, query, question)
     page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
-    return Answer(Items(page.answers, write), log_index, headers=_headers_of(page))
+    return HttpAnswer(Items(page.answers, write), log_index, headers=_headers_of(page))
 
 
 def _question(query: Query, what: _What, **conditions: Any) -> Find:
@@ -148,7 +148,7 @@ class HistoryHandlers(Handlers):
     @read_endpoint(
         "/v1/fills", list[documents.Fill], query=(ACCOUNT, SYMBOL, _ORDER_ID, *PAGE), tag=_TAG, headers=HEADERS
     )
-    async def list_fills(self, request: Request, query: Query) -> Answer:
+    async def list_fills(self, request: Request, query: Query) -> HttpAnswer:
         """The fills of an account's orders.
 
         Without `account`, the answer has the fills of all accounts that the caller's key is for. If two of these trade
@@ -160,7 +160,7 @@ class HistoryHandlers(Handlers):
         )
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
-    async def list_trades(self, request: Request, query: Query) -> Answer:
+    async def list_trades(self, request: Request, query: Query) -> HttpAnswer:
         """The trades of one instrument, or of all. Each fee has the name of its asset."""
         caller = caller_of(request.scope)
         return await answer_from_history(
@@ -179,7 +179,7 @@ class HistoryHandlers(Handlers):
         return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
 
     @read_endpoint("/v1/transfers", list[documents.TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
-    async def list_transfers(self, request: Request, query: Query) -> Answer:
+    async def list_transfers(self, request: Request, query: Query) -> HttpAnswer:
         """Money that came to accounts, left them, or moved between them.
 
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
@@ -192,7 +192,7 @@ class HistoryHandlers(Handlers):
     @read_endpoint(
         "/v1/settlements", list[documents.PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS
     )
-    async def list_settlements(self, request: Request, query: Query) -> Answer:
+    async def list_settlements(self, request: Request, query: Query) -> HttpAnswer:
         """What accounts got for their positions when contracts were settled, and their final profit.
 
         Without `account`, the answer has the settlements of all accounts that the caller's key is for.
@@ -205,7 +205,7 @@ class HistoryHandlers(Handlers):
     @read_endpoint(
         "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
     )
-    async def list_ledger(self, request: Request, query: Query) -> Answer:
+    async def list_ledger(self, request: Request, query: Query) -> HttpAnswer:
         """Every movement of one account's money, with the balance after it: trades, fees, transfers, settlements.
 
         The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
@@ -218,10 +218,10 @@ class HistoryHandlers(Handlers):
         account, asset = accounts[0], query["asset"]
         question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
-        return Answer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
+        return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 
     @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
-    async def history(self, request: Request, query: Query) -> Answer:
+    async def history(self, request: Request, query: Query) -> HttpAnswer:
         """How complete the history of this node is.
 
         `checksum_from=INDEX` adds a checksum, by which histories are compared. It is null if the node lacks that log
@@ -242,7 +242,7 @@ class HistoryHandlers(Handlers):
             found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
             checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
             document["checksum"] = checksum if found.through >= first else None
-        return Answer(document, log_index)
+        return HttpAnswer(document, log_index)
 
 
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:

@@ -33,7 +33,7 @@ from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import Need, Tickers
-from raftbook.serving.doors.v1.http.endpoint import Answer, Copy, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
 from raftbook.serving.doors.v1.reading.query import (
     SYMBOL,
@@ -108,7 +108,7 @@ class MarketHandlers(Handlers):
         tag=_TAG,
         headers={COMPLETE_HEADER: HEADERS[COMPLETE_HEADER]},
     )
-    async def trades(self, request: Request, query: Query) -> Answer:
+    async def trades(self, request: Request, query: Query) -> HttpAnswer:
         """Trades by rising trade id: the latest ones, or those from `from_trade_id` on.
 
         `/v1/trades` can also return the trades of a period, and those of all instruments.
@@ -122,25 +122,25 @@ class MarketHandlers(Handlers):
             question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
             page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
             older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
-            return Answer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
+            return HttpAnswer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
         trades = recent_trades(state, symbol, first, query["limit"])
-        return Answer(
+        return HttpAnswer(
             Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
         )
 
     @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL,), tag=_TAG)
-    async def list_instruments(self, _: Request, query: Query) -> Answer:
+    async def list_instruments(self, _: Request, query: Query) -> HttpAnswer:
         """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
         log_index = await settle_read(self._desk, query)
         listed = listings_of(self._reads.state, self._reads.log_time_now, wants_all=query["all"] in TRUE)
-        return Answer(Items(listed, lambda write: write()), log_index)
+        return HttpAnswer(Items(listed, lambda write: write()), log_index)
 
     @read_endpoint("/v1/attention", list[Need], tag=_TAG)
     async def list_needs(self, _: Request, query: Query) -> Reading:
         """What waits for an operator: halts, endless volatility auctions, contracts to settle, and old schedules."""
         await settle_read(self._desk, query)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             state, now = self._reads.state, self._reads.log_time_now
             listed, log_index = listings_of(state, now, wants_all=False), state.index
             needs: list[dict[str, str]] = []
@@ -148,19 +148,19 @@ class MarketHandlers(Handlers):
                 needs += needs_of(write(), now)
                 if count % _SLICE_LISTINGS == 0:
                     await self._desk.slices.turn()
-            return Answer(Items(needs, lambda need: need), log_index)
+            return HttpAnswer(Items(needs, lambda need: need), log_index)
 
         return Reading(len(instruments_of(self._reads.state)), read)
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
     )
-    async def list_candles(self, request: Request, query: Query) -> Answer:
+    async def list_candles(self, request: Request, query: Query) -> HttpAnswer:
         """As `/v1/candles/{symbol}`."""
         return await self.candles(request, query)
 
     @read_endpoint("/v1/candles/{symbol}", documents.Candles, query=(_INTERVAL, _BEFORE, _CANDLES), tag=_TAG)
-    async def candles(self, _: Request, query: Query) -> Answer:
+    async def candles(self, _: Request, query: Query) -> HttpAnswer:
         """The latest candles, oldest first. The last one may still change.
 
         An interval without a trade has no candle. For earlier candles, pass the `start` of the first one as `to_time`.
@@ -170,12 +170,12 @@ class MarketHandlers(Handlers):
         instrument = instruments_of(self._reads.state)[symbol]
         question = FindCandles(symbol, interval, query["limit"], query["to_time"])
         found = await self._reads.history.ask(question, Candles, timeout_s=query["wait_s"])
-        return Answer(
+        return HttpAnswer(
             candles_to_json(symbol, interval, log_index, found.candles, instrument, found.known_from), log_index
         )
 
     @read_endpoint("/v1/tickers", Tickers, tag=_TAG)
-    async def tickers(self, _: Request, query: Query) -> Answer:
+    async def tickers(self, _: Request, query: Query) -> HttpAnswer:
         """A summary of all markets, in the order in which instruments were added.
 
         The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
@@ -192,7 +192,7 @@ class MarketHandlers(Handlers):
             "trades_executed": progress.last_trade_id,
             "tickers": [_ticker(state, instrument, days) for instrument in instruments_of(state).values()],
         }
-        return Answer(document, state.index)
+        return HttpAnswer(document, state.index)
 
     async def _days(self) -> Days:
         question = FindDays(tuple(instruments_of(self._reads.state)), progress_of(self._reads.state).time)

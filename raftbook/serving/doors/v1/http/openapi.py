@@ -19,7 +19,7 @@ from raftbook.formats.json.forms import FORMS
 from raftbook.security.signing import KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.answers import Problem
-from raftbook.serving.doors.v1.http.endpoint import MANY, Answer, Endpoint, EndpointRoute
+from raftbook.serving.doors.v1.http.endpoint import MANY, Endpoint, EndpointRoute, HttpAnswer
 from raftbook.serving.doors.v1.http.problem_codes import merged
 from raftbook.serving.doors.v1.reading.query import PATH_PARAMETERS, Parameter, Query
 from raftbook.serving.server.formats.media_types import CBOR, JSON
@@ -98,9 +98,9 @@ class OpenApiHandlers:
         self._config = config
 
     @Endpoint("GET", "/openapi.json", (dict,), "Reference", role=None, media_types=(JSON,))
-    async def openapi(self, _: Request, __: Query) -> Answer:
+    async def openapi(self, _: Request, __: Query) -> HttpAnswer:
         """The whole interface as OpenAPI 3.1: this document."""
-        return Answer(self._document, None)
+        return HttpAnswer(self._document, None)
 
     @cached_property
     def _document(self) -> Json:

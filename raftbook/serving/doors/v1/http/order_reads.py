@@ -25,7 +25,7 @@ from raftbook.serving.desk.disclosure import is_own
 from raftbook.serving.desk.report_warnings import warning_of_list
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Answer, Endpoint, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.http.history import (
     CURSOR,
     CURSOR_HEADER,
@@ -106,7 +106,7 @@ class OrderReadHandlers(Handlers):
         problems=(problem_codes.NOT_HELD,),
         has_log_index=True,
     )
-    async def submission(self, request: Request, query: Query) -> Answer:
+    async def submission(self, request: Request, query: Query) -> HttpAnswer:
         """The report of a submission. With `count`, an array of the reports of that many submissions in a row.
 
         The status is 202 while one of them is pending.
@@ -130,7 +130,7 @@ class OrderReadHandlers(Handlers):
             return writer.document(report) if warning is None else {**writer.json(report), "warning": warning}
 
         document = Items(reports, write) if "count" in query else write(reports[0])
-        return Answer(document, self._reads.state.index, status_of(reports))
+        return HttpAnswer(document, self._reads.state.index, status_of(reports))
 
     @read_endpoint(
         "/v1/orders",
@@ -140,7 +140,7 @@ class OrderReadHandlers(Handlers):
         tag=_TAG,
         headers={NEXT_HEADER: "If there are more orders: the order id of the next page (`from_order_id`).", **HEADERS},
     )
-    async def list_orders(self, request: Request, query: Query) -> Answer:
+    async def list_orders(self, request: Request, query: Query) -> HttpAnswer:
         """Orders by rising order id. Without `status`, the answer has all orders that have not ended.
 
         The exchange remembers the last 500,000 ended orders of all accounts. The history has older ones, in the
@@ -169,9 +169,9 @@ class OrderReadHandlers(Handlers):
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
         instruments = instruments_of(self._reads.state)
         listed = Items(range(min(limit, len(page))), lambda at: _text(*_unlisted(page[at]), instruments))
-        return Answer(listed, log_index, headers=headers)
+        return HttpAnswer(listed, log_index, headers=headers)
 
-    async def _ended_orders(self, request: Request, query: Query) -> Answer:
+    async def _ended_orders(self, request: Request, query: Query) -> HttpAnswer:
         statuses, side = _STATUSES[query["status"]], SIDES.get(query["side"])
         if not {*statuses} <= {*_ENDED}:
             malformed("status", "only orders that have ended are in the history; set status to closed, for example")
@@ -191,7 +191,7 @@ class OrderReadHandlers(Handlers):
 
     @read_endpoint(BY_ID, documents.Order, query=(ACCOUNT,), problems=problem_codes.UNKNOWN_ORDER, tag=_TAG)
     @read_endpoint(BY_CLIENT_ID, documents.Order, problems=problem_codes.UNKNOWN_ORDER, tag=_TAG)
-    async def get_order(self, request: Request, query: Query) -> Answer:
+    async def get_order(self, request: Request, query: Query) -> HttpAnswer:
         """Returns an order in its current state. Closed orders are kept until many others have closed."""
         caller = caller_of(request.scope)
         account, name = query.named_order()
@@ -202,7 +202,7 @@ class OrderReadHandlers(Handlers):
         order = remembered_order(state, name, account)
         if order is None or not caller.is_for(order.account):  # Do not reveal that another account has such an order.
             raise _unknown_order(state, account, name)
-        return Answer(_text(*_unlisted(_listed(order, state)), instruments_of(state)), log_index)
+        return HttpAnswer(_text(*_unlisted(_listed(order, state)), instruments_of(state)), log_index)
 
 
 def is_about_ended(query: Query) -> bool:

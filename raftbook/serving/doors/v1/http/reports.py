@@ -8,13 +8,13 @@ from starlette.responses import Response
 
 from raftbook.errors import ProblemError
 from raftbook.formats.json import Json
-from raftbook.serving.doors.v1.http.endpoint import Answer
+from raftbook.serving.doors.v1.http.endpoint import HttpAnswer
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER, problem_response
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import Reason
 
 
-def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> Answer | Response:
+def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> HttpAnswer | Response:
     """The answer to a single command that was not accepted. It has the report.
 
     The status is 409 if the engine refused the command, and 202 if the client did not want to wait. It is 503
@@ -29,7 +29,7 @@ def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> 
         return problem_response(ProblemError(409, reason, detail, members={"report": report}), headers)
     where = str(report["next"])
     if wait_s == 0:
-        return Answer(report, log_index, 202, {"Location": where})
+        return HttpAnswer(report, log_index, 202, {"Location": where})
     problem = ProblemError(
         503,
         "outcome_unknown",

@@ -21,11 +21,11 @@ from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
 from raftbook.serving.doors.v1.http.commands import COMMAND_ENDPOINTS
 from raftbook.serving.doors.v1.http.endpoint import (
     MANY,
-    Answer,
     Copy,
     Endpoint,
     EndpointRoute,
     Handler,
+    HttpAnswer,
     declarations_of,
     routes_of,
 )
@@ -102,15 +102,15 @@ class InstanceHandlers(ForwardingHandlers):
 
     # What is forwarded.
 
-    async def _read(self, declared: Endpoint | None, request: Request, query: Query) -> Answer:
+    async def _read(self, declared: Endpoint | None, request: Request, query: Query) -> HttpAnswer:
         waits = any(name in query for name in ("at_least", "consistency", "cursor", "wait_s"))
         wait_s = query.values.get("wait_s", 0.0) if waits or declared is None else 0.0
         answer = await self._venue.read(request.scope["raw_path"].decode(), request.query_params, wait_s=wait_s)
         names = () if declared is None else declared.headers
         headers = {name: answer.headers[name] for name in names if name in answer.headers}
-        return Answer(answer.document, answer.log_index or None, headers=headers)
+        return HttpAnswer(answer.document, answer.log_index or None, headers=headers)
 
-    async def _cluster(self, request: Request, query: Query) -> Answer:
+    async def _cluster(self, request: Request, query: Query) -> HttpAnswer:
         """Clients ask this first. They can read the local books while no node answers, so this answers even then."""
         try:
             async with asyncio.timeout(None if query.given else CLUSTER_S):
@@ -119,11 +119,13 @@ class InstanceHandlers(ForwardingHandlers):
             if query.given or getattr(error, "status", 503) != 503:
                 raise
             nodes = [{**node, "reachable": False, "role": None} for node in self._last_cluster["nodes"]]
-            return Answer({**self._last_cluster, "leader": None, "quorum": False, "nodes": nodes, **_IS_INSTANCE}, None)
+            return HttpAnswer(
+                {**self._last_cluster, "leader": None, "quorum": False, "nodes": nodes, **_IS_INSTANCE}, None
+            )
         self._last_cluster = cast("Json", answer.document)
         return answer._replace(document={**self._last_cluster, **_IS_INSTANCE})
 
-    async def _submission(self, request: Request, query: Query) -> Answer:
+    async def _submission(self, request: Request, query: Query) -> HttpAnswer:
         answer = await self._read(None, request, query)
         reports: list[Any] = answer.document if isinstance(answer.document, list) else [answer.document]
         return answer._replace(status=answer_with(reports, None).status)
@@ -136,7 +138,7 @@ class InstanceHandlers(ForwardingHandlers):
         note = await client.signed(request.url.path, parameters, self._auditor.voters)
         return Response(note, media_type=TEXT)
 
-    async def _refuse(self, _: Request, __: Query) -> Answer:
+    async def _refuse(self, _: Request, __: Query) -> HttpAnswer:
         raise ProblemError(403, "not_at_instance", "an instance forwards only commands and reads; ask a node")
 
     # What is local.
@@ -153,21 +155,21 @@ class InstanceHandlers(ForwardingHandlers):
         check_symbol(query["symbol"], follower.feed)
         return read_book(lambda: follower.feed, query)
 
-    async def _alive(self, _: Request, __: Query) -> Answer:
-        return Answer({"status": "alive"}, None)
+    async def _alive(self, _: Request, __: Query) -> HttpAnswer:
+        return HttpAnswer({"status": "alive"}, None)
 
-    async def _ready(self, _: Request, __: Query) -> Answer:
+    async def _ready(self, _: Request, __: Query) -> HttpAnswer:
         if self._auditor.stale_since is not None:
             raise NotReadyError("the books of this instance are not confirmed; `raftbook instance status` says why")
-        return Answer({"status": "ready", "leader": None}, None)
+        return HttpAnswer({"status": "ready", "leader": None}, None)
 
     @Endpoint("GET", "/v1/instance", (dict,), _TAG)
-    async def status(self, _: Request, __: Query) -> Answer:
+    async def status(self, _: Request, __: Query) -> HttpAnswer:
         """What the voters have confirmed, and the periods that the instance has not checked."""
-        return Answer(self._auditor.status(), self._auditor.follower.feed.index)
+        return HttpAnswer(self._auditor.status(), self._auditor.follower.feed.index)
 
     @Endpoint("POST", "/v1/instance/compare", (dict,), _TAG, query=(_CHECKPOINT,))
-    async def compare(self, _: Request, query: Query) -> Answer:
+    async def compare(self, _: Request, query: Query) -> HttpAnswer:
         """Compares another participant's checkpoint with the own history. If they differ, the instance stops."""
         try:
             other = Checkpoint.parse(query["checkpoint"])
@@ -176,4 +178,4 @@ class InstanceHandlers(ForwardingHandlers):
             raise ProblemError(400, InvalidNoteError.code, str(error)) from error
         except VenueFaultError as fault:
             raise ProblemError(409, fault.code, str(fault)) from fault
-        return Answer({"status": "same", "size": other.size}, None)
+        return HttpAnswer({"status": "same", "size": other.size}, None)

@@ -32,10 +32,10 @@ from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
 from raftbook.serving.doors.v1.http.commands import COMMAND_ENDPOINTS
 from raftbook.serving.doors.v1.http.endpoint import (
     MANY,
-    Answer,
     Endpoint,
     EndpointRoute,
     Handler,
+    HttpAnswer,
     declarations_of,
     routes_of,
 )
@@ -70,7 +70,7 @@ class ForwardingHandlers:
         self._map = shards.map
         self._limits = limits
 
-    async def _command(self, op: str, request: Request, query: Query) -> Answer | Response:
+    async def _command(self, op: str, request: Request, query: Query) -> HttpAnswer | Response:
         wait_s = query.submission_wait_s()
         fields = await read_fields(request, query, self._limits)
         if value_of_field(fields.get("op", op)) != op:
@@ -81,10 +81,10 @@ class ForwardingHandlers:
         log_index = report["log_index"]
         assert log_index is None or isinstance(log_index, int)
         if report["status"] == "accepted":
-            return Answer(report, log_index)
+            return HttpAnswer(report, log_index)
         return answer_to_unaccepted(report, log_index, wait_s)
 
-    async def _commands(self, request: Request, query: Query) -> Answer:
+    async def _commands(self, request: Request, query: Query) -> HttpAnswer:
         wait_s = query.submission_wait_s()
         commands = await read_array(request, self._limits, lambda element: fields_from_json(bytes(element)))
         return answer_with(await self._shards.submit(commands, wait_s), None)
@@ -125,10 +125,10 @@ class ShardHandlers(ForwardingHandlers):
 
     # ---------------------------------------------------------------- reads of one shard
 
-    async def _of_symbol(self, request: Request, query: Query) -> Answer:
+    async def _of_symbol(self, request: Request, query: Query) -> HttpAnswer:
         return await self._read(self._map.shard_of(query["symbol"]), request, query)
 
-    async def _of_shard(self, request: Request, query: Query) -> Answer:
+    async def _of_shard(self, request: Request, query: Query) -> HttpAnswer:
         """Each shard has a history of its own."""
         shard = self._named_shard(query)
         if shard is None:
@@ -136,11 +136,11 @@ class ShardHandlers(ForwardingHandlers):
             malformed("shard", f"name one of {choices}: each shard has its own history")
         return await self._read(shard, request, query)
 
-    async def _value(self, request: Request, query: Query) -> Answer:
+    async def _value(self, request: Request, query: Query) -> HttpAnswer:
         """Each shard has its own balances and prices."""
         return await self._read(self._map.checked_name(query["shard"]), request, query)
 
-    async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> Answer:
+    async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> HttpAnswer:
         """A node's answer to the same request, with `changes` in its query. None leaves a parameter out."""
         # How long the node may wait for its own state, or for its history.
         waits = any(name in query for name in ("at_least", "consistency", "cursor", "wait_s"))
@@ -154,9 +154,9 @@ class ShardHandlers(ForwardingHandlers):
         if (following := answer.headers.get(NEXT_HEADER)) is not None:
             headers[NEXT_HEADER] = f"{shard}:{following}"
         headers |= {name: answer.headers[name] for name in HEADERS if name in answer.headers}
-        return Answer(answer.document, answer.log_index or None, headers=headers)
+        return HttpAnswer(answer.document, answer.log_index or None, headers=headers)
 
-    async def _order(self, request: Request, query: Query) -> Answer:
+    async def _order(self, request: Request, query: Query) -> HttpAnswer:
         shard = self._named_shard(query)
         shard = shard or await self._shards.shard_with(OrderName(*query.named_order()))
         answer = await self._read(shard, request, query, symbol=None)
@@ -175,7 +175,7 @@ class ShardHandlers(ForwardingHandlers):
             return self._map.shard_of(symbol)
         return None if name is None else self._map.checked_name(name)
 
-    async def _submission(self, request: Request, query: Query) -> Answer:
+    async def _submission(self, request: Request, query: Query) -> HttpAnswer:
         match = _ORIGIN.fullmatch(query["origin"])
         if match is None or match[1] not in self._shards.upstreams:
             raise NotHeldError("the origin must begin with its shard (shard-1:n1.3); copy it from the report")
@@ -193,7 +193,7 @@ class ShardHandlers(ForwardingHandlers):
 
     # ---------------------------------------------------------------- reads of all shards
 
-    async def _orders(self, request: Request, query: Query) -> Answer:
+    async def _orders(self, request: Request, query: Query) -> HttpAnswer:
         """Shard after shard, in each by rising order id; the cursor names the shard as well."""
         if is_about_ended(query):
             return await self._of_shard(request, query)
@@ -205,7 +205,7 @@ class ShardHandlers(ForwardingHandlers):
             _check_of_all(query)
         left = query["limit"]
         orders: list[Json] = []
-        answers: list[Answer] = []
+        answers: list[HttpAnswer] = []
         headers: dict[str, str] = {}
         remaining = [shard] if shard is not None else list(self._map.names)
         if first is not None:
@@ -223,14 +223,14 @@ class ShardHandlers(ForwardingHandlers):
             if NEXT_HEADER in answer.headers:
                 headers[NEXT_HEADER] = answer.headers[NEXT_HEADER]
                 break
-        return Answer(orders, None, headers={**headers, **_staleness(answers)})
+        return HttpAnswer(orders, None, headers={**headers, **_staleness(answers)})
 
-    async def _list(self, request: Request, query: Query) -> Answer:
+    async def _list(self, request: Request, query: Query) -> HttpAnswer:
         """A shard may not know the asset that is asked for, so each lists all."""
         found, headers = await self._of_all(request, query, asset=None)
-        return Answer(self._own(found, query.values.get("asset")), None, headers=headers)
+        return HttpAnswer(self._own(found, query.values.get("asset")), None, headers=headers)
 
-    async def _page(self, request: Request, query: Query) -> Answer:
+    async def _page(self, request: Request, query: Query) -> HttpAnswer:
         """A cursor is a name, so it means the same in every shard."""
         if (shard := self._map.shard_of(query["symbol"]) if "symbol" in query else None) is not None:
             answer = await self._read(shard, request, query)
@@ -240,9 +240,9 @@ class ShardHandlers(ForwardingHandlers):
         found = {name: cast("list[Json]", one.document) for name, one in zip(self._map.names, answers, strict=True)}
         cursors = [answer.headers[CURSOR_HEADER] for answer in answers if CURSOR_HEADER in answer.headers]
         rows, headers = joined_pages(self._own(found), cursors, query["limit"])
-        return Answer(rows, None, headers={**headers, **_staleness(answers)})
+        return HttpAnswer(rows, None, headers={**headers, **_staleness(answers)})
 
-    async def _tickers(self, request: Request, query: Query) -> Answer:
+    async def _tickers(self, request: Request, query: Query) -> HttpAnswer:
         """The totals are sums; the time is the latest of the shards' log times."""
         found, headers = await self._of_all(request, query)
         document = {
@@ -252,7 +252,7 @@ class ShardHandlers(ForwardingHandlers):
             "log_indexes": {shard: tickers["log_index"] for shard, tickers in found.items()},
             "tickers": self._own({shard: tickers["tickers"] for shard, tickers in found.items()}),
         }
-        return Answer(document, None, headers=headers)
+        return HttpAnswer(document, None, headers=headers)
 
     def _own(self, found: Mapping[str, list[Json]], asset: str | None = None) -> list[Json]:
         """What each shard lists, of that asset if there is one, without symbols that the map gives to another shard."""
@@ -279,7 +279,7 @@ class ShardHandlers(ForwardingHandlers):
     # ---------------------------------------------------------------- the gateway itself
 
     @Endpoint("GET", "/v1/cluster", (dict,), _TAG)
-    async def cluster(self, _: Request, __: Query) -> Answer:
+    async def cluster(self, _: Request, __: Query) -> HttpAnswer:
         """Every shard: its symbols, and its cluster as one of its nodes sees it, or why none answers.
 
         `nodes` is empty, so that a client which looks for other nodes of the same cluster finds none: it stays here.
@@ -294,23 +294,23 @@ class ShardHandlers(ForwardingHandlers):
         clusters = [one["cluster"] for one in shards]
         quorum = all(cluster and cluster["quorum"] and cluster["leader"] for cluster in clusters)
         document = {"name": self._map.name, "leader": None, "quorum": quorum, "nodes": [], "shards": shards}
-        return Answer(document, None)
+        return HttpAnswer(document, None)
 
-    async def _no_fix(self, _: Request, __: Query) -> Answer:
+    async def _no_fix(self, _: Request, __: Query) -> HttpAnswer:
         raise NotEnabledError("a gateway has no FIX sessions, since each shard has its own; ask a node of the shard")
 
-    async def _alive(self, _: Request, __: Query) -> Answer:
-        return Answer({"status": "alive"}, None)
+    async def _alive(self, _: Request, __: Query) -> HttpAnswer:
+        return HttpAnswer({"status": "alive"}, None)
 
     @Endpoint("GET", "/readyz", (dict,), _TAG, problems=({503: ("shards_not_ready",)},), role=None)
-    async def ready(self, _: Request, __: Query) -> Answer:
+    async def ready(self, _: Request, __: Query) -> HttpAnswer:
         """Every shard has a node that is ready. Where one has none, the others are served all the same."""
         found = await self._told_by_all("/readyz")
         missing = [shard for shard, told in found.items() if isinstance(told, RaftbookError)]
         if missing:
             detail = f"no node of {', '.join(missing)} is ready; GET /v1/cluster has the reason. The other shards work"
             raise ProblemError(503, "shards_not_ready", detail, members={"shards": missing}, retry_after_s=1.0)
-        return Answer({"status": "ready", "shards": self._map.names}, None)
+        return HttpAnswer({"status": "ready", "shards": self._map.names}, None)
 
     async def _told_by_all(self, path: str) -> dict[str, Any]:
         """What a node of each shard answers, or the RaftbookError of a shard where none does."""
@@ -330,11 +330,11 @@ def as_on_nodes(declared: Endpoint, handler: Handler, *query: Parameter) -> Endp
     return EndpointRoute(replace(declared, query=tuple(parameters.values())), handler)
 
 
-def answer_with(reports: list[Json], log_index: int | None) -> Answer:
-    return Answer(reports, log_index, 202 if any(report["status"] == "pending" for report in reports) else 200)
+def answer_with(reports: list[Json], log_index: int | None) -> HttpAnswer:
+    return HttpAnswer(reports, log_index, 202 if any(report["status"] == "pending" for report in reports) else 200)
 
 
-def _staleness(answers: Iterable[Answer]) -> dict[str, str]:
+def _staleness(answers: Iterable[HttpAnswer]) -> dict[str, str]:
     """The header that says since when a part of these answers may be out of date, if one is."""
     since = [answer.headers[STALE_HEADER] for answer in answers if STALE_HEADER in answer.headers]
     return {STALE_HEADER: min(since, key=int)} if since else {}

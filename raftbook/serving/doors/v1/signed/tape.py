@@ -14,7 +14,7 @@ from raftbook.notary.checkpoints import checkpoint_text, digest_text
 from raftbook.queries.markets import public_books, public_books_size
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
-from raftbook.serving.doors.v1.http.endpoint import Answer, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
@@ -99,7 +99,7 @@ class TapeHandlers(SigningHandlers):
         problems={404: (NotHeldError.code,), 409: (NotEnabledError.code,)},
         tag="Signed notes",
     )
-    async def tape_blocks(self, _: Request, query: Query) -> Answer:
+    async def tape_blocks(self, _: Request, query: Query) -> HttpAnswer:
         """The hashes of up to 4,096 sealed blocks, in base64. `size` is the number of all sealed blocks.
 
         A node has the hashes of the last 262,144 blocks.
@@ -108,4 +108,4 @@ class TapeHandlers(SigningHandlers):
         state, first = self._reads.state, query["from"]
         page = _hashes(state.blocks, first, first + HASHES_PER_PAGE)
         hashes = [b64encode(one).decode() for one in split_hashes(page)]
-        return Answer({"first": first, "size": state.blocks.tree.size, "hashes": hashes}, state.index)
+        return HttpAnswer({"first": first, "size": state.blocks.tree.size, "hashes": hashes}, state.index)

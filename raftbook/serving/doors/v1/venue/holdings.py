@@ -30,7 +30,7 @@ from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.accounts import of_all_accounts
 from raftbook.serving.doors.v1.http.answers import AccountSummary, AssetTotals
-from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, SYMBOL, Query, integer_parameter, settle_read
 from raftbook.serving.doors.v1.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_names, next_page
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
@@ -66,7 +66,7 @@ class HoldingHandlers(Handlers):
         accounts, limit = caller_of(request.scope).accounts_for(query["account"]), query["limit"]
         await settle_read(self._desk, query)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             state, cursor = self._reads.state, query["cursor"] or ""
             positions = Positions(state, query["symbol"])
             if accounts is None:
@@ -77,7 +77,7 @@ class HoldingHandlers(Handlers):
             names = sorted(name for name in names if name >= cursor)
             figures, record_of = positions.copy(names[:limit])
             listed = Items(figures, lambda one: _text(record_of(one)))
-            return Answer(listed, state.index, headers=next_page(names, limit))
+            return HttpAnswer(listed, state.index, headers=next_page(names, limit))
 
         return Reading(Positions(self._reads.state, query["symbol"]).size(accounts), read)
 
@@ -91,7 +91,7 @@ class HoldingHandlers(Handlers):
         """
         await settle_read(self._desk, query)
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             state, limit, turn = self._reads.state, query["limit"], self._desk.slices.turn
             log_index, key_ids = state.index, key_ids_by_account(state)
             names = await first_names(chain(mentioned_accounts(state), key_ids), query["cursor"], limit + 1, turn)
@@ -111,7 +111,7 @@ class HoldingHandlers(Handlers):
                 if work >= SLICE_NAMES:
                     work = 0
                     await turn()
-            return Answer(Items(rows, lambda row: row), log_index, headers=next_page(names, limit))
+            return HttpAnswer(Items(rows, lambda row: row), log_index, headers=next_page(names, limit))
 
         return Reading(SMALL_READING + 1, read)
 
@@ -121,7 +121,7 @@ class HoldingHandlers(Handlers):
         await settle_read(self._desk, query)
         earned = await self._fees_earned()
 
-        async def read() -> Answer:
+        async def read() -> HttpAnswer:
             turn = self._desk.slices.turn
             log_index, amounts = await of_all_accounts(lambda: self._reads.feed, amounts_of, turn)
             assets, totals = list(assets_of(self._reads.state).values()), money_totals(self._reads.state)
@@ -138,7 +138,7 @@ class HoldingHandlers(Handlers):
                 }
                 for asset, decimals in assets
             ]
-            return Answer(rows, log_index)
+            return HttpAnswer(rows, log_index)
 
         return Reading(len(active_accounts(self._reads.state)), read)
 

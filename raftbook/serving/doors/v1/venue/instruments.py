@@ -14,7 +14,7 @@ from raftbook.queries.contracts import Payout, payout_of
 from raftbook.queries.markets import outlook_of, status_of
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Answer, Handlers, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import Parameter, Query, settle_read
 from raftbook.time_zones import offset_at
 from raftbook.vocabulary.fields import ANY_NUMBER, pattern_of
@@ -35,7 +35,7 @@ _PRICE: Final = Parameter(
 
 class InstrumentHandlers(Handlers):
     @read_endpoint("/v1/instruments/{symbol}/schedule", answers.Timetable, tag=_TAG)
-    async def get_schedule(self, _: Request, query: Query) -> Answer:
+    async def get_schedule(self, _: Request, query: Query) -> HttpAnswer:
         """The schedule of an instrument, with its steps in the next seven days.
 
         Of batch auctions, the steps have only the next one. A halted instrument has no step but its end.
@@ -54,12 +54,12 @@ class InstrumentHandlers(Handlers):
             ]
         if phase is not None:
             document["phase"] = phase.label
-        return Answer(document, log_index)
+        return HttpAnswer(document, log_index)
 
     @read_endpoint(
         "/v1/instruments/{symbol}/payout", answers.Payout, query=(_PRICE,), problems=problem_codes.PAYOUT, tag=_TAG
     )
-    async def payout(self, _: Request, query: Query) -> Answer:
+    async def payout(self, _: Request, query: Query) -> HttpAnswer:
         """What longs and shorts would get if a contract were settled at `price`. This changes nothing.
 
         After the settlement, it says what is still to be paid.
@@ -72,7 +72,7 @@ class InstrumentHandlers(Handlers):
             raise ProblemError(409, payout[0].value, str(payout[1]))
         document = {name: number_text(one) if type(one) is Number else one for name, one in payout._asdict().items()}
         document["price"] = price_text(payout.price, instruments_of(state)[symbol])
-        return Answer({"symbol": symbol, **document}, log_index)
+        return HttpAnswer({"symbol": symbol, **document}, log_index)
 
 
 def _local_time(schedule: Schedule, time: int) -> str:
