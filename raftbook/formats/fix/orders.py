@@ -53,9 +53,14 @@ CHANGE_KINDS: Final = (kinds.ORDER_CANCEL_REQUEST, kinds.ORDER_CANCEL_REPLACE_RE
 FORBIDDEN: Final = "forbidden"
 """The reason for another account in tag 1. All other reasons are those of the engine."""
 
-SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
-ORDER_TYPES: Final = {"1": OrderType.MARKET, "2": OrderType.LIMIT, "3": OrderType.STOP, "4": OrderType.STOP_LIMIT}
-TIMES_IN_FORCE: Final = {
+SIDES: Final[dict[str, Side]] = {"1": Side.BUY, "2": Side.SELL}
+ORDER_TYPES: Final[dict[str, OrderType]] = {
+    "1": OrderType.MARKET,
+    "2": OrderType.LIMIT,
+    "3": OrderType.STOP,
+    "4": OrderType.STOP_LIMIT,
+}
+TIMES_IN_FORCE: Final[dict[str, TimeInForce]] = {
     "0": TimeInForce.DAY,
     "1": TimeInForce.GTC,
     "3": TimeInForce.IOC,
