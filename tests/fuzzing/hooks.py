@@ -12,6 +12,8 @@ import schemathesis
 from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.formats.json.typed.spellings import value_of
+from raftbook.vocabulary.fields import ANY_NUMBER
+from raftbook.vocabulary.types import Number
 
 LONGEST_WAIT_S = 0.05
 """Where a request would wait for what never comes, it shall not take long to find out."""
@@ -74,11 +76,20 @@ def as_written(value: Any, field: str = "") -> Any:
         value = int(value)
     if isinstance(value, str | int) and value_of(field, str(value)) != str(value):
         return "no spelling"  # A node understands "Buy" and "LMT", which the document leaves out.
+    if field in ("price", "stop_price") and is_only_for_contracts(value):
+        return "1"
     if isinstance(value, int) and not isinstance(value, bool):
         return max(-(2**63), min(value, 2**63))  # Still more than anything may be.
     if "decimal number" in (expected_of(field) or "") and has_too_many_digits(value):
-        return "1" if re.match("[0.]*[1-9]", str(value)) else "0"
+        digit = "1" if re.match("-?[0.]*[1-9]", str(value)) else "0"
+        return as_written(f"-{digit}" if str(value).startswith("-") else digit, field)
     return value
+
+
+def is_only_for_contracts(value: Any) -> bool:
+    """Whether it is a price of zero or less. The schema allows it, but most symbols are no contracts."""
+    price = parse_number(json.dumps(value).encode(), ANY_NUMBER)
+    return isinstance(price, Number) and price[0] <= 0
 
 
 def has_too_many_digits(value: Any) -> bool:
@@ -86,7 +97,7 @@ def has_too_many_digits(value: Any) -> bool:
     text = json.dumps(value).encode()
     if len(text) > MAX_NUMBER_CHARACTERS:
         return False
-    problem = str(parse_number(text, 0))
+    problem = str(parse_number(text, ANY_NUMBER))
     return " has more " in problem or (isinstance(value, str) and " is too large " in problem)
 
 
