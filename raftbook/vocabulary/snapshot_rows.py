@@ -347,7 +347,7 @@ class SessionRow(_Row):
     `spans` has the outgoing number of a report, its number in the outbox, and how many reports had consecutive numbers
     from there. Numbers below `lost_below` cannot be sent again. `current` has the id and the current name of each order
     that it remembers, by order id. `retired` has the report until which it remembers a name, the name, and the id of
-    its order or 0 for a mass cancel, the earliest first. `most_numbered` limits a mark for reports from level 5 on.
+    its order, the earliest first. `most_numbered` limits a mark for reports from level 5 on.
     """
 
     record: _SessionFields
@@ -355,7 +355,7 @@ class SessionRow(_Row):
     spans: list[tuple[Positive, Positive, Positive]]
     lost_below: Positive
     current: list[tuple[Positive, _Name]]
-    retired: list[tuple[Positive, _Name, Natural]]
+    retired: list[tuple[Positive, _Name, Positive]]
     most_numbered: Positive | UnsetType = UNSET
 
 

@@ -131,9 +131,7 @@ RESUME_LEVEL: Final = 5
 """From this feature level on, a halted instrument remembers its status before the halt."""
 
 SESSION_ROOM_LEVEL: Final = 5
-"""From this feature level on, unsent reports have a room of their own, idle sessions give way to new ones, and a
-session remembers the name of a mass cancel.
-"""
+"""From this feature level on, unsent reports have a room of their own, and idle sessions give way to new ones."""
 
 NOTE_ROUTE_LEVEL: Final = 5
 """From this feature level on, all nodes can read the route of a FIX request in the note of its refusal."""
@@ -542,7 +540,7 @@ class Reason(StrEnum):
     CREDIT_IN_USE = "credit_in_use"
     WOULD_TRIGGER = "would_trigger"
     TOO_MANY_MATCHES = "too_many_matches"
-    """Also cancels the remainder of an order that has met as many resting orders as one order may."""
+    """Also cancels an order that has met as many resting orders as it may, or would pass stops that are due."""
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
     INVALID_SCHEDULE = "invalid_schedule"

@@ -18,7 +18,7 @@ from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.trials.simulation.world.replay import followed
 from raftbook.vocabulary import decode_entry, encode_entry, encode_events, split_entry
 from raftbook.vocabulary.commands import DivisibleEntry
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, WORK_LEVEL
 from tests.engine.determinism import raw_entry
 
 if TYPE_CHECKING:
@@ -89,13 +89,15 @@ class SideBySide:
         return self._compare(self.exchange.execute_entry(self.exchange.log_index + 1, entry), entry)
 
     def _compare(self, of_engine: EntryResult, entry: Entry) -> list[Execution]:
+        counts_looks = self.naive.feature_level >= WORK_LEVEL
         executions = without_words(of_engine)
         expected = self.naive.apply(self.exchange.log_index, entry)
         assert executions == expected, difference(executions, expected)
         # The encoding tells apart what Python holds to be equal, as 1 and True.
         encoded = encode_events(_events(executions))
         assert encoded == encode_events(_events(expected)), "the same events are encoded otherwise"
-        _assert_equal("looks", self.exchange.registry.looks, self.naive.looks)
+        if counts_looks:
+            _assert_equal("looks", self.exchange.registry.looks, self.naive.looks)
         self.digest.update(encoded)
         self._count(executions)
         if of_engine.tape != self.naive.tape_bytes():

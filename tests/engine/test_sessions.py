@@ -219,7 +219,8 @@ def test_only_a_session_with_nothing_to_lose_gives_way():
     crowd.apply("1.1 in=2 refusal waits", "2.1 in=2: alice buy 1 A @ 1 id=a")
     crowd.apply("2.1 in=2 mark reports out=1")
     crowd.report(4, 1, sends=True)
-    crowd.apply(*(f"{number}.1 logoff" for number in (1, 2, 3, 4, 21)))
+    crowd.report(5, 1, sends=True)  # Its connection breaks, so this report may not have arrived.
+    crowd.apply(*(f"{number}.1 logoff orderly" for number in (1, 2, 3, 4, 21)), "5.1 logoff")
 
     def gone_for(logon: str) -> set[int]:
         before = {*crowd.both.exchange.sessions.by_id}

@@ -22,6 +22,7 @@ _STANDARD_ERROR: Final = 2
 KEPT_DESCRIPTOR: Final = 3
 _NICENESS: Final = 10
 _END_INTERVAL_S: Final = 0.01
+_LONGEST_SILENCE_S: Final = 600.0
 _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 1 << 16
 
@@ -100,7 +101,7 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
 async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
     """All of `pieces`. A child iterates over them, so they are made from the state as it is now.
 
-    Raises NotReadyError if the child fails, and StorageError as `fork_child` does.
+    Raises NotReadyError if the child fails or stays silent, and StorageError as `fork_child` does.
     """
     reading, writing = os.pipe()
     try:
@@ -139,7 +140,10 @@ async def _read(descriptor: int) -> list[bytes]:
     while True:
         loop.add_reader(descriptor, readable.set)
         try:
-            await readable.wait()
+            async with asyncio.timeout(_LONGEST_SILENCE_S):
+                await readable.wait()
+        except TimeoutError:
+            raise NotReadyError("the process that computes it does not go on; the machine may be overloaded") from None
         finally:
             loop.remove_reader(descriptor)
         readable.clear()

@@ -56,6 +56,7 @@ from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 _OUTVOTED: Final = "another node stood for election in a later term"
 _LONG_ENTRY_FACTOR: Final = 3
 """After an entry that took long here, a member allows for peers that take so many times as long."""
+_MOST_PATIENCE_S: Final = 60.0
 _NEVER: Final = float("inf")
 
 
@@ -108,7 +109,7 @@ class RaftNode:
         )
         self._comparisons: dict[str, Comparison] = {}
         self._election_deadline: float
-        self._patient_until = self._leader_heard_at = float("-inf")
+        self._patient_until = self._long_work_at = self._leader_heard_at = float("-inf")
         self._plan_first_election()
         self.lacks_room_bytes = 0
         """How large a snapshot from the leader was, for which the disk had no room."""
@@ -760,8 +761,8 @@ class RaftNode:
             self._core.applied_index = index
             took_s = self._clock() - began_at
             if took_s >= self._settings.apply_slice_s:
-                if took_s >= self._settings.election_timeout_min_s / 2:
-                    self._allow_for_long_entry(_LONG_ENTRY_FACTOR * took_s)
+                if self._long_work_at >= began_at and took_s >= self._settings.election_timeout_min_s / 2:
+                    self._allow_for_long_entry(min(_LONG_ENTRY_FACTOR * took_s, _MOST_PATIENCE_S))
                 break
 
     def _allow_for_long_entry(self, duration_s: float) -> None:
@@ -772,7 +773,8 @@ class RaftNode:
         self._synced_at = self._clock()
 
     def show_leadership(self) -> None:
-        """A leader tells the voters that it still leads. This may be called while an entry is applied."""
+        """Call this in the middle of an entry that is long at all members. A leader says that it still leads."""
+        self._long_work_at = self._clock()
         if self.leads:
             self._transport.send_many(self._connected_voters, CommitNotice(self._core.term, self.commit_index))
 

@@ -58,7 +58,10 @@ def _has_room(sessions: list[Session], most: int, session_type: SessionType) -> 
 def _has_nothing_to_lose(session: Session, time: int) -> bool:
     """Whether it is idle, and its client has had all reports and the time to ask for them again."""
     since, outbox = session.idle_since, session.outbox
-    return since is not None and outbox.owed_count == 0 and (outbox.end == 1 or since + READ_AFTER_NS <= time)
+    if since is None or outbox.owed_count > 0:
+        return False
+    # After a connection that broke, nobody knows which of its reports have arrived.
+    return outbox.end == 1 or (session.ended_orderly and since + READ_AFTER_NS <= time)
 
 
 def _write_optional(out: BytesWriter, text: str | None) -> None:

@@ -39,6 +39,10 @@ class MergedGroups:
         assert group.first is not None, "the group has orders"
         heappush(self._heap, (group.first.order_id, group))
 
+    def has_symbol(self, symbol: str) -> bool:
+        """Whether one of the orders is in this instrument. O(groups)."""
+        return any(group.count > 0 and group.in_book.symbol == symbol for _, group in self._heap)
+
     def first(self) -> Order | None:
         """O(log groups), amortized."""
         heap = self._heap
@@ -215,6 +219,12 @@ class OrderRegistry:
             if one.group is not None and one.group.reason is not None:
                 return one.group.reason
         return None
+
+    def may_be_ending_in(self, symbol: str) -> bool:
+        """False if no order of this instrument is ending. O(groups that are ending)."""
+        expiry = self.expiries.next_time
+        has_expired = expiry is not None and expiry <= self.expired_until
+        return self.has_ending and (has_expired or self.ending_groups.has_symbol(symbol))
 
     def is_ending(self, order: Order) -> bool:
         return self.has_ending and self.why_ending(order) is not None

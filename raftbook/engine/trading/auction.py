@@ -62,10 +62,11 @@ def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_
     This takes one round, unless an order had to be canceled with `out_of_range`. O(log levels) for each trade.
     Orders that are ending leave the book first.
     """
-    if registry.has_ending and has_work(book):
+    if registry.may_be_ending_in(book.symbol) and has_work(book):
         for order in book.live_orders():
-            if order.is_live and end_if_ending(order, book, registry, journal):
-                journal.note_long_work()
+            if order.is_live:
+                end_if_ending(order, book, registry, journal)
+            journal.note_long_work()
     outcome = indication(book, feature_level)
     if outcome.price is None and book.phase == AUCTION:
         journal.auction_event(AUCTION_UNCROSSED, book, NO_INDICATION)

@@ -39,7 +39,7 @@ from raftbook.vocabulary.codes import (
     ORDER_RESTATED,
     STOP,
 )
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import MAX_INTEGER, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -67,6 +67,10 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
     remainder_reason: Reason | None = None
     makers = book.opposite_of(order.side)
     if makers.best is not None and (order.price == NONE or makers.reaches(order.price)):
+        if len(journal.behind) > 0 and book.place in journal.behind:
+            # A trade could take the price away from the stops that are due.
+            _cancel_remainder(order, Reason.TOO_MANY_MATCHES, book, registry, journal)
+            return
         limit_rank = set_reach(order.price, order.side, book)
         if time_in_force == FOK:
             obstacle = _why_it_cannot_fill(order, makers, limit_rank, book, registry)
@@ -233,7 +237,8 @@ def _why_it_cannot_fill(
             registry.looks += 1
             if maker is None:
                 left, tip = next_tips.popleft()
-                shown: i64 = min(left, tip)
+                # Without a limit, the tips need not be counted.
+                shown: i64 = left if registry.most_matches == MAX_INTEGER else min(left, tip)
             else:
                 order, maker = maker, maker.next
                 if registry.is_ending(order):

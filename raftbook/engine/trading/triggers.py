@@ -5,7 +5,7 @@ the stops whose condition holds: the one that the price has passed furthest firs
 each to its end, as if they had just arrived. What their trades make due joins the queue behind them.
 
 A command runs only so many of them. The others go back to where they waited, and their book is *behind*: its stops and
-exits then run at the start of the next entries, and not after commands.
+exits then run at the start of the next entries. Until they are done, no other order trades there (matching.py).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from raftbook.vocabulary.codes import (
     TRADING,
     UNTRIGGERED,
 )
-from raftbook.vocabulary.types import Reason, row_of
+from raftbook.vocabulary.types import MAX_INTEGER, Reason, row_of
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -69,7 +69,7 @@ def run_due_orders(book: OrderBook, registry: OrderRegistry, journal: Journal) -
         return
     queue = _Queue(book, journal)
     queue.take_due()
-    while queue.waiting and journal.room > 0:
+    while queue.waiting and queue.has_room:
         due = queue.waiting.popleft()
         if not isinstance(due, Order):
             if not end_if_ending(due.orders[0], book, registry, journal):
@@ -120,17 +120,23 @@ def _activate(order_list: OrderList, book: OrderBook, registry: OrderRegistry, j
 
 @final
 class _Queue:
-    """The stops and lists whose turn comes in this command. It takes at most as many as the command has room for."""
+    """The stops and lists whose turn comes in this command. It has as many `places` as it has room for events."""
 
-    __slots__ = ("_best_prices", "_book", "_journal", "places", "waiting")
+    __slots__ = ("_began_at", "_best_prices", "_book", "_journal", "_room", "places", "waiting")
 
     def __init__(self, book: OrderBook, journal: Journal) -> None:
         self._book = book
         self._journal = journal
-        self.places: i64 = max(0, journal.room)
+        self._began_at = journal.event_count
+        self._room: i64 = MAX_INTEGER if journal.is_call else journal.most_events
+        self.places = self._room
         self.waiting: deque[Order | OrderList] = deque()
         self._best_prices: dict[int, int] = {}
         """Of the stops that trailed, by order id."""
+
+    @property
+    def has_room(self) -> bool:
+        return self._journal.event_count - self._began_at < self._room
 
     def take_due(self) -> None:
         book = self._book

@@ -38,6 +38,8 @@ def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
         _rest(records, order)
     elif order.command.post_only and book.makers_for(order):
         records.cancel(order, Reason.POST_ONLY_WOULD_TRADE)
+    elif book.is_behind and book.makers_for(order):
+        records.cancel(order, Reason.TOO_MANY_MATCHES)
     elif order.command.time_in_force is TimeInForce.FOK and (reason := _why_it_cannot_fill(records, order)):
         records.cancel(order, reason)
     else:
@@ -245,13 +247,13 @@ def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
         book.filled_entries = []
         return
     queue: list[NaiveOrder] = []
-    places = max(0, records.room)
+    places, room_before = records.limits.command_events, records.room
     while True:
         entries = [entry for entry in book.filled_entries if records.others(entry)]
         queue, book.filled_entries = queue + entries[:places], entries[places:]
         stops, places = _triggered(records, book, max(0, places - len(entries)))
         queue += stops
-        if not queue or records.room <= 0:
+        if not queue or room_before - records.room >= records.limits.command_events:
             break
         _take_turn(records, queue.pop(0))
     book.filled_entries[:0] = [order for order in queue if order.status is OrderStatus.FILLED]

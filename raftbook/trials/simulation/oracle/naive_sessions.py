@@ -204,7 +204,7 @@ class NaiveSessions:
         since = session.record.idle_since
         if since is None or session.count("waiting") > 0:
             return False
-        return not session.reports or self._records.time - since >= TEN_MINUTES_NS
+        return not session.reports or (session.record.ended_orderly and self._records.time - since >= TEN_MINUTES_NS)
 
     def _control(self, session: NaiveSession, action: SessionAction) -> None:
         self._end_connection(session)

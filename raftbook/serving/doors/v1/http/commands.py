@@ -123,10 +123,10 @@ COMMAND_ENDPOINTS: Final = (
         mistake.
 
         If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
-        The report has all of them, and the answer waits for it, whatever `wait` says.
+        The answer then waits for the report, whatever `wait` says.
 
-        The report counts all orders in any case. But from feature level 5 on, it has the events of only the first 1,000
-        if there are more than 10,000, or if another command comes before it in a batch. The feeds have all.""",
+        The report counts all orders, and has their events. From feature level 5 on, it has only the first 1,000 events
+        if there are more than 10,000 orders, or if it follows another command in a batch. The feeds have all.""",
         ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
     ),
     *_endpoints(
@@ -197,10 +197,10 @@ COMMAND_ENDPOINTS: Final = (
         """Cancels all orders of an instrument, of all accounts. Its status stays.
 
         If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
-        The report has all of them, and the answer waits for it, whatever `wait` says.
+        The answer then waits for the report, whatever `wait` says.
 
-        The report counts all orders in any case. But from feature level 5 on, it has the events of only the first 1,000
-        if there are more than 10,000, or if another command comes before it in a batch. The feeds have all.""",
+        The report counts all orders, and has their events. From feature level 5 on, it has only the first 1,000 events
+        if there are more than 10,000 orders, or if it follows another command in a batch. The feeds have all.""",
         ("DELETE", "/v1/instruments/{symbol}/orders", VALID_FOR),
     ),
     *_endpoints(

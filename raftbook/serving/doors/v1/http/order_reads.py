@@ -72,7 +72,7 @@ _STATUSES: Final = {
 
 _STATUS: Final = choice_parameter(
     "status",
-    "`open` returns all orders that can still trade, also `untriggered` stops and `inactive` exits. "
+    "`open` returns all orders that have not ended, also `untriggered` stops and `inactive` exits. "
     "`closed` returns all that have ended, from the history.",
     _STATUSES,
     "open",

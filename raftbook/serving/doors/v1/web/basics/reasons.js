@@ -29,7 +29,7 @@ const REASONS = {
   disconnected: "The trading program that entered it lost its connection.",
   price_outside_band: "The price is too far from the last trade. Choose a closer one.",
   too_many_open_orders: "You have too many open orders in this market. Cancel one first.",
-  too_many_matches: "It met as many other orders as one order may. Enter the rest again.",
+  too_many_matches: "The market had too much to do at once. Enter the rest again.",
   would_trigger: "The last price has already reached the stop price. Choose another one.",
   requested: "You canceled it.",
   oco: "The other order of its pair came first.",
