@@ -92,6 +92,7 @@ def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
     def trade(numbers):
         for number in numbers:
             exchange.apply(number, Entry(0, (Run("n1.1", number, (ioc(f"a{number}"),)),)))
+        exchange.registry.drop_idle_accounts()  # There are never many of them.
 
     trade(range(2, 3_000))
     tracemalloc.start()
