@@ -274,6 +274,7 @@ class NodeService:
         self._pulse.stop()
         self._snapshots.stop()
         await self.history.stop()
+        self._keep_nodes()
         self._folder.wal.record_commit()
         await self._writer.close()
 
@@ -862,8 +863,9 @@ class NodeService:
     def _keep_nodes(self) -> None:
         """For the next start, if the exchange has others than those that are kept."""
         state = self._member.state
-        if self._table is state.exchange.nodes and self._table != self._kept_nodes.nodes:
-            self._kept_nodes = KeptNodes(state.index, self._table)
+        table = self._kept_nodes.newest(state)
+        if table is state.exchange.nodes and table != self._kept_nodes.nodes:
+            self._kept_nodes = KeptNodes(state.index, table)
             self._writer.call(partial(self._kept_nodes.write, self._folder.disk))
 
     def _tell_differences(self) -> None:
