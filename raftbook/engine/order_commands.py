@@ -71,7 +71,7 @@ ID_STILL_LIVE: Final = Refusal(
     "the account's order of this client order id has not ended; cancel it, or use another id",
 )
 _LOOKS_OF_FORGETTING: Final = 100
-"""To forget a refusal takes as long as so many looks at a resting order."""
+"""The work of forgetting one refusal, counted in looks at resting orders."""
 _REQUESTED: Final = Reason.REQUESTED
 _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER

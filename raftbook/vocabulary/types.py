@@ -208,7 +208,7 @@ class WorkLimits(NamedTuple):
     matches: int = 4_000
     """The resting orders that an arriving order may meet, or look at before it does."""
     command_events: int = 1_000
-    """After so many events, a command leaves the rest of its stops and cancels to the next entries."""
+    """The events that the cancels or the stops of one command may have. The next entries do the rest."""
     entry_events: int = 1_500
     entry_looks: int = 100_000
     """After either of these, a divisible entry leaves the rest of its commands to the next entries."""

@@ -55,7 +55,7 @@ from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 
 _OUTVOTED: Final = "another node stood for election in a later term"
 _LONG_ENTRY_FACTOR: Final = 3
-"""After an entry that took long here, a member allows for peers that take so many times as long."""
+"""After a long entry, a member excuses silent peers for the time that the entry took, multiplied by this factor."""
 _MOST_PATIENCE_S: Final = 60.0
 _NEVER: Final = float("inf")
 

@@ -37,7 +37,7 @@ class Sequencer:
         self._packed_all_of = -1
         """`intake.taken` when nothing was left to pack."""
         self._restarts = 0
-        """So many more times, it waits until no entry is under way, and then packs from the watermarks on."""
+        """The restarts left after a cut. Each waits until no entry is under way, then packs what was not executed."""
 
     def begin(self, term: int, watermarks: Mapping[str, int], first_origin: str) -> bool:
         """Lead `term`, having applied everything up to `watermarks`; `first_origin` comes first in the first entry.

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 WIDTH: Final = 64
-"""A branch has at most so many children."""
+"""The most children that a branch may have."""
 
 
 class Node:

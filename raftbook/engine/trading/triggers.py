@@ -4,7 +4,7 @@ A stop watches the last trade price. When a command is finished, the lists whose
 the stops whose condition holds: the one that the price has passed furthest first, then by arrival. They run in turn,
 each to its end, as if they had just arrived. What their trades make due joins the queue behind them.
 
-A command runs only so many of them. The others go back to where they waited, and their book is *behind*: its stops and
+A command runs them until they have 1,000 events. The others wait again, and their book is *behind*: its stops and
 exits then run at the start of the next entries. Until they are done, no other order trades there (matching.py).
 """
 
