@@ -63,9 +63,9 @@ RESTING_ORDERS: Final = 50_000
 LASTING: Final = "a lasting run"
 SHORT_RUN: Final = 0.4
 LONG_RUN: Final = 10
-"""The two parts of the lasting run, as multiples of `Bench.seconds`. By default they take 4 s and 100 s."""
+"""The short run and the lasting run, as multiples of `Bench.seconds`. By default they take 4 s and 100 s."""
 TURNS: Final = 5
-"""For a ratio, raftbook and etcd each get the load so many times. These turns share `Bench.seconds`."""
+"""For a ratio, both sides get the load so many times. The turns of one side share its time."""
 STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
     "at once": {"appendEntriesUseBatch": False},
     "every 5 ms": {"appendEntriesUseBatch": True, "appendEntriesPeriod": 0.005},
@@ -147,35 +147,48 @@ async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: P
 
 
 async def _measure_lasting(bench: Bench, scenario: Scenario, folder: Path) -> Measurement:
+    """One cluster gets the long run in turns. Before each turn, a new cluster gets a short run.
+
+    A shared host changes its speed by a third within a minute. In turns, both runs meet the same changes.
+    """
     bench.announce(scenario.name)
+    short_s, turn_s = SHORT_RUN * bench.seconds, LONG_RUN * bench.seconds / TURNS
+
+    async def load(cluster: LocalCluster, seconds: float) -> Result:
+        nodes = await nodes_of(cluster)
+        return await run_load(bench._replace(seconds=seconds), scenario.load, [(nodes[0].address, SYMBOL)], nodes)
+
     began_at = time.perf_counter()
-    async with three_nodes(folder) as cluster:
+    async with three_nodes(folder / "long") as cluster:
         await _first_order(cluster)
         start_s = time.perf_counter() - began_at
-        nodes = await nodes_of(cluster)
-        short, long = [
-            await run_load(bench._replace(seconds=seconds), scenario.load, [(nodes[0].address, SYMBOL)], nodes)
-            for seconds in (SHORT_RUN * bench.seconds, LONG_RUN * bench.seconds)
-        ]
+        shorts, longs = [], []
+        for turn in range(TURNS):
+            async with three_nodes(folder / f"short-{turn}") as new:
+                shorts.append(await load(new, short_s))
+            longs.append(await load(cluster, turn_s))
         await cluster.terminate()
         began_at = time.perf_counter()
         cluster.start()
         await _first_order(cluster)
         restart_s = time.perf_counter() - began_at
+    times_s = [time_s for long in longs for time_s in long.times_s]
+    ratios = [round(_rate(long) / _rate(short), 2) for short, long in zip(shorts, longs, strict=True)]
     figures = {
-        "orders_per_s": round(_rate(long)),
-        **percentiles(long.times_s),
-        "short_run_orders_per_s": round(_rate(short)),
-        "rate_to_short_run": round(_rate(long) / _rate(short), 2),
+        "orders_per_s": round(_rate(*longs)),
+        **percentiles(times_s),
+        "short_run_orders_per_s": round(_rate(*shorts)),
+        "rate_to_short_run": round(_rate(*longs) / _rate(*shorts), 2),
         "start_s": round(start_s, 2),
         "restart_s": round(restart_s, 2),
     }
     how = (
-        f"Three new nodes get 512 outstanding orders for {SHORT_RUN * bench.seconds:g} s, and then for "
-        f"{LONG_RUN * bench.seconds:g} s. Then all stop and start again. A start lasts until all nodes are ready and "
-        "an order is accepted"
+        f"Three nodes get 512 outstanding orders in {TURNS} turns of {turn_s:g} s. Before each turn, three new nodes "
+        f"get them for {short_s:g} s. At the end, the first three restart. A start lasts until all nodes are ready "
+        "and an order is accepted"
     )
-    return Measurement(scenario.name, how, figures, scenario.kind, scenario.kind, long.times_s)
+    measured = Measurement(scenario.name, how, figures, scenario.kind, scenario.kind, times_s)
+    return measured._replace(spread={"rate_to_short_run": (min(ratios), max(ratios))})
 
 
 async def _first_order(cluster: LocalCluster) -> None:
@@ -187,10 +200,11 @@ async def _first_order(cluster: LocalCluster) -> None:
         raise BenchmarkFailedError(f"the first order after a start was not accepted: {report}")
 
 
-def _rate(result: Result) -> float:
-    if not result.commands:
+def _rate(*results: Result) -> float:
+    commands = sum(result.commands for result in results)
+    if not commands:
         raise BenchmarkFailedError("nothing was answered during the measurement; try again with more --seconds")
-    return result.commands / result.elapsed_s
+    return commands / sum(result.elapsed_s for result in results)
 
 
 def _pairs_with_etcd(scenarios: Sequence[Scenario]) -> list[tuple[Scenario, Scenario]]:

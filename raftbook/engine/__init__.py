@@ -55,6 +55,7 @@ Each file imports only files that stand below it:
     state/order.py              one order, its list, the queue at its price, its group, and its account
     state/level_tree.py         the order of the levels of a side, and the sums of their quantities
     state/recorder.py           the changes of queues for the feeds, and the records of the tape
+    state/steady_dict.py        a dictionary that never pauses for long
 
     instrument/calendar.py      a schedule as local time and phases
     instrument/listing.py       the units, assets and fees of an instrument

@@ -656,7 +656,7 @@ class Exchange(State):
         if account is not None:
             orders = registry.open_orders(account)
             if wants_closed:
-                closed = registry.closed.by_account.get(account, {}).values()
+                closed = registry.closed.of(account).values()
                 orders = sorted(chain(orders, closed), key=_order_id)
         for order in orders:
             if isinstance(order, Order) or wants_closed:

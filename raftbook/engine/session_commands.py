@@ -353,7 +353,7 @@ def _named_order(state: State, session: Session, request: Request) -> Order | by
     name = request.client_order_id.decode()
     order_id: int = request.order_id
     if name:
-        order_id = session.names.get(name, NONE)
+        order_id = session.names.get(name) or NONE
     known = state.registry.orders.get(order_id)
     if known is None or order_id not in session.current:
         return None

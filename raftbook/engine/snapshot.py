@@ -1,7 +1,7 @@
 """Snapshots: the whole state of an exchange as plain values, and back.
 
-A snapshot is nested lists of integers, strings, booleans and None. Only the reports of sessions are bytes. It is
-canonical: equal states give equal snapshots. vocabulary/snapshot_rows.py declares its shape.
+A snapshot is nested lists of integers, strings, booleans and None. Closed orders and the reports of sessions
+may be bytes. It is canonical: equal states give equal snapshots. vocabulary/snapshot_rows.py declares its shape.
 
 The version is the feature level plus 2, so a release refuses what it does not know. At level 1, a snapshot without API
 keys has version 2, which older releases read too. From level 2 on, it has the nodes.
@@ -23,7 +23,8 @@ from raftbook.engine.invariants import check_state
 from raftbook.engine.schedules import fault_of_schedule, keep_schedule, plan
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
-from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
+from raftbook.engine.state.closed_orders import closed_of_row, row_of_closed
+from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of, terms_of
 from raftbook.engine.state.refused_orders import first_order
 from raftbook.engine.trading.limits import fault_of_range
 from raftbook.engine.trading.matching import waits_for_uncross
@@ -31,8 +32,9 @@ from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import NewList
-from raftbook.vocabulary.event_bytes import encode_plain, without_unset
-from raftbook.vocabulary.events import Indication
+from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
+from raftbook.vocabulary.events import Indication, OrderState, place_of
+from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, Halt, Instrument, KeyRecord, NodeRecord, Schedule
 from raftbook.vocabulary.snapshot_rows import (
     AnsweredTransfer,
@@ -49,7 +51,16 @@ from raftbook.vocabulary.snapshot_rows import (
     write_row,
 )
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, MOST_KEYS, NEWEST_LEVEL, Number, Reason, row_of
+from raftbook.vocabulary.types import (
+    CLOSED_BYTES_LEVEL,
+    LIVE_STATUSES,
+    MAX_INTEGER,
+    MOST_KEYS,
+    NEWEST_LEVEL,
+    Number,
+    Reason,
+    row_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -64,9 +75,10 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _order_id: Final = attrgetter("order_id")
-_SYMBOL: Final = OrderRow.__struct_fields__.index("symbol")
-_SIDE: Final = OrderRow.__struct_fields__.index("side")
-_FILLED_QUANTITY: Final = OrderRow.__struct_fields__.index("filled_quantity")
+_ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
+_SYMBOL: Final[i64] = place_of(OrderState, "symbol")
+_SIDE: Final[i64] = place_of(OrderState, "side")
+_FILLED_QUANTITY: Final[i64] = place_of(OrderState, "filled_quantity")
 _TAIL: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 _RANGE_BITS: Final = 12
 _AS_SESSION: Final = {reason: NONE - 1 - place for place, reason in enumerate(Reason)}
@@ -86,13 +98,15 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
     closed_rows: list[PlainValue] = []
     known_net_quantity = dict.fromkeys(state.books, 0)
+    cursor, keeps_bytes = Cursor(), state.feature_level >= CLOSED_BYTES_LEVEL
     for name, queue in sorted(closed.queues.items()):
-        if queue:
-            rows = [closed.row(order) for order in queue]
-            closed_rows.append([name, cast("PlainValue", rows)])
-            for row in rows:
-                filled = cast("int", row[_FILLED_QUANTITY])
-                known_net_quantity[cast("str", row[_SYMBOL])] += filled if row[_SIDE] == BUY else -filled
+        rows: list[PlainValue] = []
+        for order in queue:
+            order_id, symbol, bought = _what_was_bought(cursor, order)
+            known_net_quantity[symbol] += bought
+            rows.append(order if keeps_bytes and order_id not in closed.entered_terms else closed.row(order))
+        if rows:
+            closed_rows.append([name, rows])
     turns = {book.symbol: turn for turn, book in enumerate(state.timetable.unpaid)}
     values: list[PlainValue] = [
         state.feature_level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
@@ -115,6 +129,14 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [sessions.last_id, rows_of_sessions(sessions)] if has_sessions else None,
     ]
     return write_row(ExchangeRow, values)
+
+
+def _what_was_bought(cursor: Cursor, closed: bytes) -> tuple[i64, str, i64]:
+    """The id of a closed order, its symbol, and its filled quantity, which is negative if it sold."""
+    cursor.open(closed, 0)
+    order_id, symbol, side = cursor.integer(_ORDER_ID), cursor.text(_SYMBOL).decode(), cursor.integer(_SIDE)
+    filled = cursor.integer(_FILLED_QUANTITY)
+    return order_id, symbol, filled if side == BUY else -filled
 
 
 def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
@@ -254,8 +276,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         waiting += _restore_book(state, read_orders, book, own_fees.get(book.instrument.symbol, {}))
     _restore_unpaid(state, row.books)
     for account_name, rows in row.closed_orders:
-        for fields in _each(rows, use_up):
-            _restore_closed(state, account_name, fields)
+        _restore_closed(state, account_name, _each(rows, use_up), trust_closed)
     _register(registry, waiting)
     for item in row.refused_orders:
         is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
@@ -486,33 +507,47 @@ def _restore_stops(book: OrderBook, stops: list[Order], row: BookRow) -> None:
             await_trigger(stop, book)
 
 
-def _restore_closed(state: State, account: str, fields: object) -> None:
+def _restore_closed(state: State, account: str, items: Iterator[object], trust_closed: bool) -> None:
+    registry, cursor = state.registry, Cursor()
+    trusts_bytes = trust_closed and state.feature_level >= CLOSED_BYTES_LEVEL
+    for item in items:
+        if trusts_bytes and isinstance(item, bytes):
+            let_others_run()
+            closed = item
+        else:
+            closed = _read_closed(state, account, item)
+        registry.closed.restore(closed, registry.accounts)
+        _, symbol, bought = _what_was_bought(cursor, closed)
+        state.books[symbol].listing.closed_net_quantity += bought
+
+
+def _read_closed(state: State, account: str, item: object) -> bytes:
+    """Checks the fields of a closed order, keeps its first terms, and returns its bytes."""
+    fields = item
+    if isinstance(item, bytes) and state.feature_level >= CLOSED_BYTES_LEVEL:
+        decoded = decode_plain(item)  # Its DecodeError is a ValueError.
+        fields = row_of_closed(decoded, None) if isinstance(decoded, list) else decoded
     row = _read_order(state, fields)
-    closed = state.registry.closed
-    if account != ("" if closed.is_shared else row.account):
+    if account != ("" if state.registry.closed.is_shared else row.account):
         raise ValueError(f"snapshot: order {row.order_id} is listed by an account that is not its own")
-    if row.order_id in state.registry.orders:
-        raise ValueError(f"snapshot: order {row.order_id} occurs twice")
-    closed.restore(row, cast("Sequence[PlainValue]", fields), state.registry.accounts.get(row.account))
-    listing = state.books[row.symbol].listing
-    filled: i64 = row.filled_quantity  # Compiled, the sum wraps around only if both are of this type.
-    if row.side == BUY:
-        listing.closed_net_quantity += filled
-    else:
-        listing.closed_net_quantity -= filled
+    if row.entered is not None:
+        state.registry.closed.entered_terms[row.order_id] = terms_of(row.entered)
+    closed = closed_of_row(cast("Sequence[PlainValue]", fields))
+    if isinstance(item, bytes) and item != closed:
+        raise ValueError(f"snapshot: the bytes of order {row.order_id} are not canonical")
+    return closed
 
 
 def _register(registry: OrderRegistry, waiting: list[Order]) -> None:
     """Take in the live orders, and put all by order id. So far the registry has the closed ones, as they closed."""
     orders = registry.orders
-    closed = dict(orders)
-    orders.clear()
+    closed = orders.take_all()
     closed_ids = _sorted(closed, int)
     closed_id = next(closed_ids, None)
     for order in chain(_sorted(waiting, _order_id), (None,)):
         while closed_id is not None and (order is None or closed_id < order.order_id):
             let_others_run()
-            orders[closed_id] = closed[closed_id]
+            orders.add(closed_id, closed[closed_id])
             closed_id = next(closed_ids, None)
         if order is not None:
             let_others_run()

@@ -48,7 +48,7 @@ def found_orders(state: State, conditions: Conditions) -> Iterator[OrderState]:
 def latest_list_id(state: State, account: str, client_list_id: str | None, symbol: str | None) -> int:
     """The id of the account's latest live list with this name, or 0. It glances at each live order of the account."""
     known = state.exchange.registry.accounts.get(account)
-    for order in reversed(known.open_orders.values()) if known else ():
+    for order in known.open_orders.latest_values() if known else ():
         if (
             order.order_list is not None
             and order.tail is not None

@@ -72,7 +72,8 @@ def refusal_of(state: State, command: NewOrder) -> tuple[Reason, str | None] | N
 def latest_client_order_ids(state: State, account: str, count: int) -> list[str]:
     """The client order ids of the account's latest live orders, newest first. O(count)."""
     known = state.exchange.registry.accounts.get(account)
-    return [] if known is None else [name.decode() for name in islice(reversed(known.open_orders), count)]
+    latest = () if known is None else islice(known.open_orders.latest_values(), count)
+    return [order.client_order_id.decode() for order in latest]
 
 
 def has_ending_orders(state: State, account: str, symbol: str) -> bool:

@@ -16,6 +16,7 @@ from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.instrument.contract import Contract
 from raftbook.engine.state.order import Account, Order, OrderRequest, Terms
 from raftbook.engine.state.registry import OrderRegistry
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.trading.auction import first_at
 from raftbook.engine.trading.matching import after_fill, arrive
 from raftbook.errors import TapeBreachError, UnreadableTapeError
@@ -61,7 +62,8 @@ class _ShownOrders(OrderRegistry):
     def close(self, order: Order, status: i64) -> None:
         order.status = status
         order.leaves_quantity = 0
-        self.orders.pop(order.order_id, None)
+        if order.order_id in self.orders:
+            self.orders.pop(order.order_id)
 
 
 @final
@@ -76,7 +78,7 @@ class Mirror:
         self._journal = self.exchange.journal
         self._books: list[OrderBook] = []
         self._shown = _ShownOrders(1)
-        self._account = Account(_NOBODY, {})
+        self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
         self._request.client_order_id = _NOBODY.encode()
         self._request.order_type = LIMIT
@@ -166,7 +168,7 @@ class Mirror:
             raise TapeBreachError(f"order {order_id} is lowered, but the book does not show more of it")
         if quantity == 0:
             self.exchange.books[order.symbol].withdraw(order)
-            del self._shown.orders[order_id]
+            self._shown.orders.pop(order_id)
         else:
             order.level.reduce(order, order.leaves_quantity - quantity)
 

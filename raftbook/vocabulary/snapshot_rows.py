@@ -362,7 +362,8 @@ class SessionRow(_Row):
 class ExchangeRow(_Row):
     """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
 
-    `closed_orders` has [account, orders in the order in which they closed], sorted by account. `refused_orders` are
+    `closed_orders` has [account, orders in the order in which they closed], sorted by account. From feature level 5
+    on, such an order is the bytes of its OrderState, unless it has first terms. `refused_orders` are
     sorted by account, then the oldest first. `api_keys` is the highest number of keys, and the keys by creation.
     `nodes` are in the order in which their ids were first added. `old_invitations` has those whose nodes are no longer
     known, each with the log time since when, the oldest first. It is left out if there are none, and no field follows.

@@ -139,6 +139,9 @@ NOTE_ROUTE_LEVEL: Final = 5
 SIGNING_LEVEL: Final = 5
 """From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
 
+CLOSED_BYTES_LEVEL: Final = 5
+"""From this feature level on, a snapshot has closed orders as the bytes that the exchange keeps."""
+
 WORK_LEVEL: Final = 5
 """From this feature level on, the WorkLimits apply."""
 

@@ -185,7 +185,8 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch
 
 
 async def test_a_lasting_run_with_its_start_and_restart(bench, monkeypatch):
-    monkeypatch.setattr(cluster, "LONG_RUN", 2)
+    monkeypatch.setattr(cluster, "LONG_RUN", 1)
+    monkeypatch.setattr(cluster, "TURNS", 1)
     scenarios = cluster.choose_scenarios([], ["lasting"], [])
     [figures] = figures_of(await cluster.measure_cluster(bench._replace(seconds=1), scenarios, bench.folder)).values()
     share = figures["orders_per_s"] / figures["short_run_orders_per_s"]

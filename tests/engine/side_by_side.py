@@ -165,9 +165,11 @@ def assert_equal_sessions(exchange: Exchange, naive: NaiveExchange) -> None:
         outbox = session.outbox
         reports = [replace(outbox.report(number), detail=None) for number in range(outbox.first, outbox.end)]
         _assert_equal(f"reports of {record}", reports, expected.reports[expected.dropped :])
-        _assert_equal(f"names of {record}", session.names, {one.name: one.order.order_id for one in expected.names})
+        _assert_equal(
+            f"names of {record}", dict(session.names.items()), {one.name: one.order.order_id for one in expected.names}
+        )
         current = {one.order.order_id: one.name for one in expected.names if one.is_current}
-        _assert_equal(f"current names of {record}", session.current, current)
+        _assert_equal(f"current names of {record}", dict(session.current.items()), current)
         numbered = dict(expected.numbered)
         if record.sends_reports:
             numbered |= dict(zip(range(record.mark_number, expected.limit), count(record.mark_report)))

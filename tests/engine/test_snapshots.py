@@ -25,7 +25,7 @@ from raftbook.engine import (
 )
 from raftbook.engine.state.order import Order
 from raftbook.errors import LevelUnknownError
-from raftbook.vocabulary.types import DAY_NS, NEWEST_LEVEL
+from raftbook.vocabulary.types import CLOSED_BYTES_LEVEL, DAY_NS, NEWEST_LEVEL
 from tests.engine.exchanges import (
     ACME,
     backed_exchange,
@@ -35,6 +35,18 @@ from tests.engine.exchanges import (
     trading_exchange,
     venue_exchange,
 )
+
+
+def exchange_with_closed_orders(level):
+    """Two canceled orders, of which the second was replaced before."""
+    exchange = Exchange(feature_level=level)
+    exchange.add_instrument("ACME")
+    for name in ("plain", "replaced"):
+        exchange.limit("ACME", "alice", name, Side.BUY, 100, 5)
+    exchange.replace("alice", "replaced", price=101)
+    for name in ("plain", "replaced"):
+        exchange.cancel("alice", name)
+    return exchange
 
 
 class TestSnapshot:
@@ -111,6 +123,29 @@ class TestSnapshot:
         exec(alteration, {"order": snapshot[7][0][6][0], "closed": snapshot[8][0][1][0]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
+
+    @pytest.mark.parametrize(
+        ("alter", "complaint"),
+        [
+            (lambda closed: closed[:-1], "truncated"),
+            (lambda closed: b"\x01", "Expected `array`"),
+            (lambda closed: closed.replace(b"ACME", b"NONE"), "belongs to an unknown instrument, 'NONE'"),
+            (lambda closed: closed[:3] + b"\xcc" + closed[3:], "are not canonical"),
+        ],
+    )
+    def test_it_checks_the_bytes_of_a_closed_order(self, alter, complaint):
+        snapshot = exchange_with_closed_orders(CLOSED_BYTES_LEVEL).to_snapshot()
+        closed = snapshot[8][0][1]
+        closed[0] = alter(closed[0])
+        with pytest.raises(ValueError, match=complaint):
+            Exchange.from_snapshot(snapshot)
+
+    @pytest.mark.parametrize("trust_closed", [False, True])
+    @pytest.mark.parametrize(("level", "kinds"), [(4, [list, list]), (CLOSED_BYTES_LEVEL, [bytes, list])])
+    def test_a_closed_order_is_bytes_from_level_5_on_unless_it_was_replaced(self, level, kinds, trust_closed):
+        snapshot = exchange_with_closed_orders(level).to_snapshot()
+        assert [type(order) for order in snapshot[8][0][1]] == kinds
+        assert Exchange.from_snapshot(snapshot, trust_closed=trust_closed).to_snapshot() == snapshot
 
     @pytest.mark.parametrize(
         ("alteration", "complaint"),

@@ -126,7 +126,7 @@ class MemberSettings(NamedTuple):
     founding_commands: tuple[bytes, ...] = ()
     founders: tuple[bytes, ...] = ()
     snapshot_entries: int = 20_000
-    snapshot_log_bytes: int = 96 * 1024 * 1024
+    snapshot_log_bytes: int = 160 * 1024 * 1024
     retain_entries: int = 10_000
     retain_log_bytes: int = 32 * 1024 * 1024
     storage_margin_bytes: int = DEFAULT_MARGIN_BYTES

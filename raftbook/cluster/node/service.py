@@ -895,7 +895,8 @@ class NodeService:
         self._on_failure(error)
 
 
-SNAPSHOT_LOG_BYTES: Final = 64 * 1024 * 1024
+SNAPSHOT_LOG_BYTES: Final = 128 * 1024 * 1024
+"""With half as much, snapshots take 6 % of a busy cluster's time. With more, a restart replays for longer."""
 RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
 """A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.

@@ -117,7 +117,7 @@ def _check_names(state: State, session: Session) -> None:
         let_others_run()
         _require(earliest <= report < session.outbox.end, "a name is retired with a report that is kept")
         earliest = report
-        expected[name] = session.names.get(name, 0)
+        expected[name] = session.names.get(name) or 0
         _require(0 < expected[name] <= state.registry.last_order_id, "a name belongs to an order")
-    is_complete = expected == session.names and name_count + len(session.retired) == len(expected)
+    is_complete = expected == dict(session.names.items()) and name_count + len(session.retired) == len(expected)
     _require(is_complete, "a name is that of one live order, or is retired once")

@@ -6,6 +6,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.sessions.outbox import Outbox
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.records import SessionRecord
 from raftbook.vocabulary.types import SessionAction, SessionType
 
@@ -63,11 +64,11 @@ class Session:
         self.cancel_on_disconnect = False
         self.ended_orderly = True
         self.next_incoming = 1
-        self.live: dict[int, Order] = {}
+        self.live: SteadyDict[int, Order] = SteadyDict()
         self.idle_since: int | None = None
         self.outbox = Outbox()
-        self.names: dict[str, int] = {}
-        self.current: dict[int, str] = {}
+        self.names: SteadyDict[str, int] = SteadyDict()
+        self.current: SteadyDict[int, str] = SteadyDict()
         self.retired: deque[tuple[int, str]] = deque()
 
     # What queries read.
@@ -135,7 +136,7 @@ class Session:
             name = retired.popleft()[1]
             order_id = self.names.pop(name)
             if self.current.get(order_id) == name:
-                del self.current[order_id]
+                self.current.pop(order_id)
 
     def reset(self) -> None:
         self.outbox.reset()

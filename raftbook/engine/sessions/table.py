@@ -288,7 +288,7 @@ class Sessions(Observer):
         name = owner.current[order_id]
         write_text_bytes(out, name.encode())
         if not order.is_live:
-            del owner.live[order_id]
+            owner.live.pop(order_id)
             first_name = order.client_order_id.decode()
             if name != first_name:
                 owner.retire(first_name)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, cast, final
 
 from librt.strings import BytesWriter
 
-from raftbook.engine.state.order import terms_of
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import BUY
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, order_names
 from raftbook.vocabulary.snapshot_rows import OrderRow
@@ -42,7 +42,20 @@ def former_name(client_order_id: bytes, order_id: int) -> bytes:
     return client_order_id + b"\xff%d" % order_id
 
 
-def _make_room(of_account: dict[bytes, bytes], client_order_id: bytes) -> None:
+def row_of_closed(fields: list[PlainValue], entered: Terms | None) -> list[PlainValue]:
+    """Changes the fields of an OrderState into those of an OrderRow. A closed order shows and hides nothing."""
+    if len(fields) > _ENTERED:
+        fields[_ENTERED:_ENTERED] = [None, None]  # The tail stands after the fees, which it does not have.
+    fields.insert(_ENTERED, None if entered is None else entered.row())
+    return fields
+
+
+def closed_of_row(fields: Sequence[PlainValue]) -> bytes:
+    """The reverse of `row_of_closed`, as bytes."""
+    return encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
+
+
+def _make_room(of_account: SteadyDict[bytes, bytes], client_order_id: bytes) -> None:
     earlier = of_account.get(client_order_id)
     if earlier is not None:
         of_account[former_name(client_order_id, order_names(earlier)[0])] = earlier
@@ -68,11 +81,11 @@ class ClosedOrders:
         "kept",
     )
 
-    def __init__(self, orders: dict[int, Order | bytes], kept: int) -> None:
+    def __init__(self, orders: SteadyDict[int, Order | bytes], kept: int) -> None:
         """`kept` is CLOSED_ORDERS_KEPT, or what a test has set."""
         assert kept > 0, "an order must outlive the command that closes it"
         self.kept = kept
-        self.by_account: dict[str, dict[bytes, bytes]] = {}
+        self.by_account: dict[str, SteadyDict[bytes, bytes]] = {}
         self.entered_terms: dict[int, Terms] = {}
         self.is_shared = False
         """Whether the accounts share one queue: from feature level 2 on."""
@@ -97,6 +110,10 @@ class ClosedOrders:
             self.is_shared = True
             self._queue.extend([order for order in self._orders.values() if isinstance(order, bytes)])
             self._queues.clear()
+
+    def of(self, account: str) -> SteadyDict[bytes, bytes]:
+        """The account's orders by client order id. A new dictionary if it has none."""
+        return self.by_account.get(account) or SteadyDict()
 
     def find(self, account: str, client_order_id: bytes) -> bytes | None:
         """O(1)."""
@@ -123,26 +140,23 @@ class ClosedOrders:
             if len(queue) > self.most:  # There may have been more when the accounts began to share a queue.
                 self._forget(queue.popleft())
 
-    def restore(self, row: OrderRow, fields: Sequence[PlainValue], account: Account | None) -> None:
-        """Add an order from a snapshot, after all that closed before it. `row` is what `fields` say."""
-        if row.entered is not None:
-            self.entered_terms[row.order_id] = terms_of(row.entered)
-        closed = encode_plain([*fields[:_ENTERED], *fields[_AFTER_FEES:]])
-        of_account = self.by_account.get(row.account, {}) if account is None else account.closed_orders
-        _make_room(of_account, row.client_order_id.encode())
-        self._put(row.order_id, row.account, of_account, row.client_order_id.encode(), closed)
+    def restore(self, closed: bytes, accounts: dict[str, Account]) -> None:
+        """Add an order from a snapshot, after all that closed before it."""
+        order_id, client_order_id, name = order_names(closed)
+        if order_id in self._orders:
+            raise ValueError(f"snapshot: order {order_id} occurs twice")
+        account = accounts.get(name)
+        of_account = self.of(name) if account is None else account.closed_orders
+        _make_room(of_account, client_order_id)
+        self._put(order_id, name, of_account, client_order_id, closed)
 
     def row(self, closed: bytes) -> list[PlainValue]:
-        """The order in a snapshot. Nothing of it is visible or hidden, so the fields are those that events have."""
+        """The fields of the order's OrderRow."""
         fields: list[PlainValue] = decode_plain(closed)
-        entered = self.entered_terms.get(cast("int", fields[0]))
-        if len(fields) > _ENTERED:
-            fields[_ENTERED:_ENTERED] = [None, None]  # The tail stands after the fees, which it does not have.
-        fields.insert(_ENTERED, None if entered is None else entered.row())
-        return fields
+        return row_of_closed(fields, self.entered_terms.get(cast("int", fields[0])))
 
     def _put(
-        self, order_id: int, account: str, of_account: dict[bytes, bytes], client_order_id: bytes, closed: bytes
+        self, order_id: int, account: str, of_account: SteadyDict[bytes, bytes], client_order_id: bytes, closed: bytes
     ) -> deque[bytes]:
         """Returns the queue."""
         self._orders[order_id] = closed
@@ -157,11 +171,12 @@ class ClosedOrders:
 
     def _forget(self, closed: bytes) -> None:
         order_id, client_order_id, account = order_names(closed)
-        del self._orders[order_id]
+        self._orders.pop(order_id)
         of_account = self.by_account[account]
-        if of_account[client_order_id] is not closed:
-            client_order_id = former_name(client_order_id, order_id)
-        del of_account[client_order_id]
+        latest = of_account.pop(client_order_id)
+        if latest is not closed:
+            of_account[client_order_id] = latest
+            of_account.pop(former_name(client_order_id, order_id))
         if not of_account:
             del self.by_account[account]
         if self.entered_terms:

@@ -168,7 +168,8 @@ class Journal:
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
     has the books with an event in this entry. `feature_level` is that of the exchange.
     `tape` gets the public part of the entry. `behind` has the books whose stops must wait for the next entry, by place.
-    An uncross calls `on_long_work` now and then. That must not touch the exchange.
+    An uncross, or the end of very many accounts' orders, calls `on_long_work` now and then.
+    That must not touch the exchange.
     """
 
     __slots__ = (

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from sortedcontainers import SortedDict
 
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import NONE
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ _turn: Final = attrgetter("expire_time", "order_id")
 class Expiries:
     """The live orders that expire, by the time (ns) at which they do, and then by order id.
 
-    New orders come in the order of their ids. So those of one moment, such as all `day` orders, stand in a plain dict,
+    New orders come in the order of their ids. So those of one moment, such as all `day` orders, stand in a dictionary,
     where adding and discarding one is O(1). An order that a replace has moved is sorted in by itself.
     """
 
@@ -44,11 +45,10 @@ class Expiries:
 
     def add(self, order: Order) -> None:
         """The order has a higher id than all that were added before."""
-        group: dict[int, Order] | None = self._by_time.get(order.expire_time)
+        group: SteadyDict[int, Order] | None = self._by_time.get(order.expire_time)
         if group is None:
-            self._by_time[order.expire_time] = {order.order_id: order}
-        else:
-            group[order.order_id] = order
+            group = self._by_time[order.expire_time] = SteadyDict()
+        group.add(order.order_id, order)
 
     def move(self, order: Order, expire_time: int) -> None:
         """Give the order another expiry."""
@@ -57,10 +57,12 @@ class Expiries:
         self._moved[_turn(order)] = order
 
     def discard(self, order: Order) -> None:
-        group: dict[int, Order] | None = self._by_time.get(order.expire_time)
-        if group is None or group.pop(order.order_id, None) is None:
+        group: SteadyDict[int, Order] | None = self._by_time.get(order.expire_time)
+        if group is None or order.order_id not in group:
             del self._moved[_turn(order)]
-        elif not group:
+            return
+        group.pop(order.order_id)
+        if not group:
             del self._by_time[order.expire_time]
 
     def due(self, time: int, most: int) -> list[Order]:

@@ -15,6 +15,7 @@ from raftbook.engine.instrument.amounts import Balance, product_fits
 from raftbook.engine.instrument.contract import NO_EXPOSURE
 from raftbook.engine.instrument.listing import Fees, Leg
 from raftbook.engine.state.level_tree import Node
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, INACTIVE, NONE, OCO, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.event_bytes import (
@@ -752,11 +753,11 @@ class Account:
 
     __slots__ = ("balances", "closed_orders", "emptied", "in_books", "name", "open_orders", "text")
 
-    def __init__(self, name: str, closed_orders: dict[bytes, bytes]) -> None:
+    def __init__(self, name: str, closed_orders: SteadyDict[bytes, bytes]) -> None:
         self.name = name
         self.closed_orders = closed_orders
         """Those that are remembered, by client order id (closed_orders.py)."""
-        self.open_orders: dict[bytes, Order] = {}
+        self.open_orders: SteadyDict[bytes, Order] = SteadyDict()
         self.in_books: dict[str, OrdersInBook] = {}
         self.emptied: OrdersInBook | None = None
         self.balances: dict[str, Balance] = {}

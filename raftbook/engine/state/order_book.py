@@ -29,6 +29,7 @@ from raftbook.engine.instrument.listing import Listing
 from raftbook.engine.state.level_tree import LevelTree
 from raftbook.engine.state.order import PriceLevel
 from raftbook.engine.state.recorder import ChangeRecorder
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.trail import Trail
 from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
 from raftbook.vocabulary.events import NO_INDICATION
@@ -52,7 +53,7 @@ _NOT_RECORDED: Final = ChangeRecorder()
 class Ladder:
     """Price levels by rank = price * `sign`. `best` is the first level, None without any. `tree` sorts and sums them.
 
-    A level is looked up several times as often as one comes or goes, so the levels also stand in a plain dict.
+    A level is looked up several times as often as one comes or goes, so the levels also stand in a dictionary.
     `order_count` counts the orders of all levels.
     """
 
@@ -62,7 +63,7 @@ class Ladder:
         self.sign = sign
         self.recorder = recorder
         self.order_count: i64 = 0
-        self.levels: dict[int, PriceLevel] = {}
+        self.levels: SteadyDict[int, PriceLevel] = SteadyDict()
         self.tree = LevelTree()
         self.best: PriceLevel | None = None
         self._found: PriceLevel | None = None
@@ -92,7 +93,7 @@ class Ladder:
 
     def add_level(self, level: PriceLevel) -> None:
         """A level at a price where there is none yet. O(log levels)."""
-        self.levels[level.rank] = level
+        self.levels.add(level.rank, level)
         neighbour = self.tree.add(level)
         if isinstance(neighbour, PriceLevel):
             if neighbour.rank < level.rank:
@@ -121,7 +122,7 @@ class Ladder:
             return
         self.order_count -= 1
         if level.head is None:
-            del self.levels[level.rank]
+            self.levels.pop(level.rank)
             self.tree.remove(level)
             self._link(level.better, level.worse)
             level.better = level.worse = None

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
 from raftbook.engine.state.order import Account, Order, OrdersInBook
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import order_names
 from raftbook.vocabulary.types import NO_WORK_LIMITS, Reason
@@ -88,7 +89,7 @@ class OrderRegistry:
 
     def __init__(self, closed_orders_kept: int) -> None:
         self.last_order_id: i64 = 0
-        self.orders: dict[int, Order | bytes] = {}
+        self.orders: SteadyDict[int, Order | bytes] = SteadyDict()
         self.closed = ClosedOrders(self.orders, closed_orders_kept)
         self.accounts: dict[str, Account] = {}
         self.most_accounts = IDLE_ACCOUNTS
@@ -127,7 +128,7 @@ class OrderRegistry:
         """The account of this name, opened if it is new."""
         account = self.accounts.get(name)
         if account is None:
-            account = self.accounts[name] = Account(name, self.closed.by_account.get(name, {}))
+            account = self.accounts[name] = Account(name, self.closed.of(name))
         return account
 
     def drop_idle_accounts(self) -> None:
@@ -139,8 +140,8 @@ class OrderRegistry:
 
     def add(self, order: Order) -> None:
         """Take in a live order, and then call `add_to_group`. Orders come in order-id order."""
-        self.orders[order.order_id] = order
-        order.account.open_orders[order.client_order_id] = order
+        self.orders.add(order.order_id, order)
+        order.account.open_orders.add(order.client_order_id, order)
         if order.expire_time != NONE:
             self.expiries.add(order)
 
@@ -158,7 +159,7 @@ class OrderRegistry:
         order.leaves_quantity = 0
         order.hidden_quantity = 0
         account = order.account
-        del account.open_orders[order.client_order_id]
+        account.open_orders.pop(order.client_order_id)
         if order.expire_time != NONE:
             self.expiries.discard(order)
         group = order.group

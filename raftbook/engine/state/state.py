@@ -17,6 +17,7 @@ from raftbook.engine.state.order_book import OrderBook
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, Request
+from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
@@ -254,7 +255,7 @@ class State:
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""
         row = read_row(OrderRow, self.registry.closed.row(closed))
-        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, {}))
+        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, SteadyDict()))
         order.closed = closed
         return order
 

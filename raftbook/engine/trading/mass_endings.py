@@ -31,6 +31,7 @@ def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int
     for group in groups:
         if group.count > 0:
             registry.end_later(group, reason)
+            journal.note_long_work()
     return journal.event_count + registry.ending_count - before
 
 

@@ -1,0 +1,108 @@
+"""A dictionary that never pauses for long, however large it is.
+
+A dict copies all its items when it grows, and also after many have come and gone. With a million orders, that stops a
+node for a tenth of a second. So this one begins another dict whenever its newest is full. Up to PART items, it is one
+dict. Beyond that, a lookup asks each part.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_K = TypeVar("_K")
+_V = TypeVar("_V")
+
+PART: Final = 160_000
+"""The most items of one dict. Copying them takes about 10 ms."""
+
+
+@final
+class SteadyDict(Generic[_K, _V]):
+    """Keeps its items in the order in which they came, like a dict. No value is None."""
+
+    __slots__ = ("_newest", "_older")
+
+    def __init__(self) -> None:
+        self._newest: dict[_K, _V] = {}
+        self._older: tuple[dict[_K, _V], ...] = ()
+        """The oldest first. None of them is empty, or gets new keys."""
+
+    def get(self, key: _K) -> _V | None:
+        value = self._newest.get(key)
+        if value is None and self._older:
+            return self._part_of(key).get(key)
+        return value
+
+    def add(self, key: _K, value: _V) -> None:
+        """Adds a key that is not there yet."""
+        self._newest[key] = value
+        if len(self._newest) >= PART:
+            self._begin_part()
+
+    def pop(self, key: _K) -> _V:
+        """Raises KeyError if the key is not there."""
+        part = self._part_of(key)
+        value = part.pop(key)
+        if not part and part is not self._newest:
+            self._older = tuple([other for other in self._older if other])
+        return value
+
+    def take_all(self) -> dict[_K, _V]:
+        """Empties it, and returns its items."""
+        taken: dict[_K, _V] = {}
+        for part in (*self._older, self._newest):
+            taken.update(part)
+        self._older, self._newest = (), {}
+        return taken
+
+    def __setitem__(self, key: _K, value: _V) -> None:
+        part = self._newest if not self._older or key in self._newest else self._part_of(key)
+        if part is self._newest:
+            self.add(key, value)
+        else:
+            part[key] = value
+
+    def _part_of(self, key: _K) -> dict[_K, _V]:
+        """The older part that has the key, or else the newest."""
+        for part in self._older:
+            if key in part:
+                return part
+        return self._newest
+
+    def _begin_part(self) -> None:
+        """Also joins two neighbours that fit into one part, so that nearly empty parts do not pile up."""
+        parts = [*self._older, self._newest]
+        for place in range(len(parts) - 1):
+            if len(parts[place]) + len(parts[place + 1]) <= PART:
+                parts[place : place + 2] = [parts[place] | parts[place + 1]]
+                break
+        self._older, self._newest = tuple(parts), {}
+
+    def __getitem__(self, key: _K) -> _V:
+        return self._part_of(key)[key]
+
+    def __contains__(self, key: _K) -> bool:
+        return self.get(key) is not None
+
+    def __bool__(self) -> bool:
+        return bool(self._newest) or bool(self._older)
+
+    def __len__(self) -> int:
+        return len(self._newest) + sum([len(part) for part in self._older])
+
+    def __iter__(self) -> Iterator[_K]:
+        return chain(*self._older, self._newest)
+
+    def values(self) -> Iterator[_V]:
+        return chain.from_iterable([part.values() for part in (*self._older, self._newest)])
+
+    def items(self) -> Iterator[tuple[_K, _V]]:
+        return chain.from_iterable([part.items() for part in (*self._older, self._newest)])
+
+    def latest_values(self) -> Iterator[_V]:
+        """The values, the newest first."""
+        return chain.from_iterable([reversed(part.values()) for part in (self._newest, *self._older[::-1])])

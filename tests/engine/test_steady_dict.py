@@ -1,0 +1,45 @@
+"""A SteadyDict is a dict whose parts stay small and few."""
+
+from random import Random
+
+import pytest
+
+from raftbook.engine.state.steady_dict import PART, SteadyDict
+
+
+def test_it_acts_like_a_dict_across_its_parts():
+    steady, plain, draw = SteadyDict(), {}, Random(1)
+    for key in range(3 * PART):
+        steady.add(key, -key)
+        plain[key] = -key
+        if key % 20 == 0:
+            other = draw.randrange(key + 1)
+            assert (steady.get(other), other in steady) == (plain.get(other), other in plain)
+            if other in plain and draw.random() < 0.5:
+                assert steady.pop(other) == plain.pop(other)
+            else:
+                steady[other] = plain[other] = key
+                assert steady[other] == key
+    assert len(steady._older) == 2
+    assert len(steady) == len(plain)
+    assert list(steady) == list(plain)
+    assert list(steady.items()) == list(plain.items())
+    assert list(steady.values()) == list(plain.values())
+    assert list(steady.latest_values()) == list(reversed(plain.values()))
+    with pytest.raises(KeyError):
+        steady.pop(-1)
+    assert (steady.take_all(), len(steady)) == (plain, 0)
+
+
+def test_parts_that_keep_one_item_each_do_not_pile_up():
+    steady = SteadyDict()
+    for first in range(0, 4 * PART, PART):
+        for key in range(first, first + PART):
+            steady.add(key, key)
+        for key in range(first + 1, first + PART):
+            steady.pop(key)
+    assert list(steady) == [0, PART, 2 * PART, 3 * PART]
+    assert len(steady._older) == 2
+    for key in list(steady):
+        steady.pop(key)
+    assert not steady
