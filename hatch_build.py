@@ -99,6 +99,7 @@ COMPILED: Final = (
     "raftbook/cluster/member/gossip.py",
     "raftbook/cluster/member/lone_writes.py",
     "raftbook/cluster/member/member.py",
+    "raftbook/cluster/member/proposer.py",
     "raftbook/cluster/member/replica.py",
     "raftbook/cluster/member/room.py",
     "raftbook/cluster/replication/commit_notices.py",
@@ -121,6 +122,7 @@ COMPILED: Final = (
     "raftbook/cluster/node/pulse.py",
     "raftbook/cluster/node/service.py",
     "raftbook/cluster/replication/guard.py",
+    "raftbook/cluster/replication/network/peer_connection.py",
     "raftbook/cluster/replication/network/transport.py",
 )
 """Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.engine import (
     AccountStatus,
     AddAsset,

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from sortedcontainers import SortedDict
 
-from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.engine import (
     AddInstrument,
     CancelOrder,

@@ -12,7 +12,7 @@ from random import Random
 from statistics import median
 from typing import Final
 
-from raftbook.cluster.node.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_garbage_collector
+from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_garbage_collector
 from raftbook.engine import Command, EventKind, NewOrder, OrderStatus, Side
 from raftbook.state_machine import StateMachine
 from raftbook.trials.simulation.workload import OrderFlow

@@ -13,8 +13,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from itertools import count, islice, pairwise
 from typing import Any, Final, NamedTuple
 
+from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.client import RaftbookClient
-from raftbook.cluster.node.garbage_collector import tune_garbage_collector
 from raftbook.cluster.offline import StoredNode
 from raftbook.engine import Command
 from raftbook.trials.processes.doors import HttpDoor

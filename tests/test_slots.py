@@ -22,6 +22,7 @@ ONE_OF_A_KIND = {
     "_Months",  # as is this;
     "OrderTypeRow",  # one for each type of order;
     "_InPieces",  # one while a snapshot is read.
+    "SteadyDict",  # Compiled, a generic class has room for a dictionary. None is ever made.
 }
 
 

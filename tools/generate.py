@@ -65,6 +65,8 @@ TYPES: Final[Mapping[str, Any]] = {
     "Payout": http_answers.Payout,
     "AccountSummary": http_answers.AccountSummary,
     "AssetTotals": http_answers.AssetTotals,
+    "AccountValue": http_answers.AccountValue,
+    "Need": http_answers.Need,
     "ClusterNode": http_answers.Peer,
     "FixSession": http_answers.FixSession,
     "FixSummary": http_answers.FixSummary,

@@ -187,7 +187,7 @@ def status(data_dir: DataDir, output: options.Output = None) -> None:
 @contextmanager
 def _opened(data_dir: Path) -> Iterator[StoredNode]:
     """Opens the folder of a node. If something in it is damaged, says so at the end and exits with 1."""
-    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
+    from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.offline import StoredNode
 
     with error_console().status(f"reading the log in {data_dir}") if sys.stderr.isatty() else nullcontext():

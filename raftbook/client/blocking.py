@@ -419,6 +419,8 @@ class SyncClient(Blocking[RaftbookClient]):
     payout = blocking(RaftbookClient.payout)
     positions = blocking(RaftbookClient.positions)
     accounts = blocking(RaftbookClient.accounts)
+    account_value = blocking(RaftbookClient.account_value)
+    attention = blocking(RaftbookClient.attention)
     money = blocking(RaftbookClient.money)
     account = blocking(RaftbookClient.account)
     assets = blocking(RaftbookClient.assets)

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from raftbook.client.documents import (
         Account,
         AccountSummary,
+        AccountValue,
         ApiKey,
         Asset,
         AssetTotals,
@@ -64,6 +65,7 @@ if TYPE_CHECKING:
         FixSession,
         Instrument,
         LedgerLine,
+        Need,
         Node,
         Order,
         OrderBook,
@@ -723,6 +725,15 @@ class RaftbookClient:
     async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
         """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""
         return await self._all_pages("/v1/accounts", read)
+
+    async def account_value(self, account: str, asset: str, **read: Unpack[ReadOptions]) -> AccountValue:
+        """Returns what the balances and positions of an account are worth in `asset`, at median prices."""
+        answer = await self._read(f"/v1/accounts/{quoted(account=account)}/value", read, asset=asset)
+        return cast("AccountValue", document_of(answer))
+
+    async def attention(self, **read: Unpack[ReadOptions]) -> Table[Need]:
+        """Returns what waits for an operator, such as halted instruments and contracts to settle."""
+        return documents_of(await self._read("/v1/attention", read))
 
     async def money(self, **read: Unpack[ReadOptions]) -> Table[AssetTotals]:
         """Returns for each asset what has come in, and where it is. Requires an admin key."""

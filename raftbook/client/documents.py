@@ -589,6 +589,29 @@ class AssetTotals(TypedDict):
     fees_earned: str | None
 
 
+class AccountValue(TypedDict):
+    """What an account is worth in `asset`. `value` leaves out the assets and contracts in `unpriced`.
+
+    `balances` has the value of each asset, and `positions` that of each open position. It is null without a price.
+    Each figure is rounded by itself.
+    """
+
+    account: str
+    asset: str
+    value: str
+    unpriced: list[str]
+    balances: dict[str, str | None]
+    positions: dict[str, str | None]
+
+
+class Need(TypedDict):
+    """Something that an instrument waits for an operator to do. `detail` says what to do."""
+
+    symbol: str
+    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+    detail: str
+
+
 class ClusterNode(TypedDict):
     """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
 

@@ -11,7 +11,7 @@ from random import SystemRandom
 from typing import Final
 
 from raftbook.basics.file_names import HISTORY_PATH
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.binding import new_cluster_id

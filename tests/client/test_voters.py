@@ -42,7 +42,7 @@ async def hanging(_scope, receive, _send) -> None:
 def give_new_keys(cluster, *node_ids: str) -> None:
     for node_id in node_ids:
         node = cluster.nodes[node_id]
-        node.signer, node._tells_key_at = Signer(node_id, node_id.encode() * 16), 0.0
+        node.signer, node._own_record._tells_key_at = Signer(node_id, node_id.encode() * 16), 0.0
     cluster.leader.enter_keys()
 
 

@@ -19,10 +19,11 @@ from typing import TYPE_CHECKING
 from structlog.testing import capture_logs
 
 from raftbook.cluster.config.cluster import ClusterConfig, Config, LimitsConfig, NodeConfig, RaftConfig
+from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.lone_writes import DISTRUST_S
 from raftbook.cluster.member.releases import BEFORE_LEVELS
 from raftbook.cluster.member.storage_folder import StorageFolder
-from raftbook.cluster.node.service import NodeService, member_settings
+from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.replication.network.binding import successor_of
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
 from raftbook.cluster.replication.syncobj import use_clock
@@ -202,7 +203,7 @@ class MemoryNode(NodeService):
     def enter_keys(self) -> None:
         """All nodes enter their signing keys, as they do soon after their start."""
         for node in self.cluster_nodes.values():
-            node._tell_addresses()
+            node._own_record.tell_addresses()
             NodeService._tell_key(node)
             node._schedule_step()
             self.cluster_nodes.run()
@@ -241,7 +242,7 @@ class MemoryNode(NodeService):
         self._member.submit(commands)
         self._schedule_step()
         self.cluster_nodes.run()
-        if self._member._lacks_founders:
+        if self._member.proposer.lacks_founders:
             self._exchange_reports()
 
     @property

@@ -71,8 +71,6 @@ LOW_LEVEL = {
 """What only code needs that knows an offset or a length byte."""
 READERS = ["raftbook.vocabulary.event_bytes", "raftbook.vocabulary.readers", "raftbook.vocabulary.command_bytes"]
 OWNERS = ["raftbook.vocabulary", "raftbook.engine"]
-OF_SESSIONS = {"raftbook.serving.doors.fix.protocol.executions", "raftbook.serving.doors.fix.protocol.reports"}
-"""These read the outbox of a FIX session by hand."""
 
 
 def knowledge_of_bytes(source: str, tree: ast.Module) -> list[str]:
@@ -94,7 +92,7 @@ def knowledge_of_bytes(source: str, tree: ast.Module) -> list[str]:
 
 
 def test_only_the_vocabulary_and_the_engine_know_the_bytes_of_commands_and_events():
-    others = [module for module in MODULES if not within(module.name, OWNERS) and module.name not in OF_SESSIONS]
+    others = [module for module in MODULES if not within(module.name, OWNERS)]
     found = {module.name: knowledge_of_bytes(module.path.read_text(), module.tree) for module in others}
     assert {name: known for name, known in found.items() if known} == {}
     assert all(hasattr(module, name) for module, listed in LOW_LEVEL.items() for name in listed.split())

@@ -46,9 +46,9 @@ def backup(
     """
     import msgspec
 
+    from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.config.cluster_file import load_config
     from raftbook.cluster.maintenance.inquiries import Progress, ask_for_progress
-    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
     from raftbook.cluster.offline.backup import create_backup
 
     loaded = load_config(config, os.environ)
@@ -121,9 +121,9 @@ def restore(
     The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
     overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
+    from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.config.cluster_file import load_config
     from raftbook.cluster.maintenance.restore import Backup, restore_same_cluster
-    from raftbook.cluster.node.garbage_collector import tune_garbage_collector
     from raftbook.serving.process.node import require_assertions
 
     if same_cluster == practice:

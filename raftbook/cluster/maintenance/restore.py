@@ -18,7 +18,7 @@ from typing import NamedTuple
 from raftbook.basics.file_names import HISTORY_PATH
 from raftbook.cluster.config.cluster import Address, Config, NodeConfig, parse_address
 from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.backup import Manifest, verify_backup

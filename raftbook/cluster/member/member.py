@@ -23,20 +23,21 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftbook.cluster.intake import Intake, IntakeLimits
+from raftbook.cluster.intake import Intake
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.cluster_identity import ClusterIdentity
 from raftbook.cluster.member.digest_comparison import Claim, Difference, DigestComparison
 from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.lone_writes import LoneWrites
 from raftbook.cluster.member.lost_connections import LostConnections
+from raftbook.cluster.member.proposer import Proposer
 from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.cluster.member.replica import Replica, ReplicaObserver
 from raftbook.cluster.member.room import Room
+from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.guard import log_conflict
-from raftbook.cluster.replication.membership import VoterStep, is_majority, next_step
-from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_id
+from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.network.messages import (
     CLUSTER_ID_VERSION,
     RELEASE_VERSION,
@@ -55,10 +56,10 @@ from raftbook.cluster.replication.network.messages import (
     VoteRequest,
     WallClock,
 )
-from raftbook.cluster.replication.ordered_log import LogStatus, RaftSettings, StateReplica
+from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
 from raftbook.cluster.replication.raft_node import RaftNode
-from raftbook.cluster.replication.sequencer import Sequencer, SequencerLimits
-from raftbook.cluster.replication.storage.storage_space import DEFAULT_MARGIN_BYTES, StorageFigures
+from raftbook.cluster.replication.sequencer import Sequencer
+from raftbook.cluster.replication.storage.storage_space import StorageFigures
 from raftbook.errors import (
     BusyError,
     LogConflictError,
@@ -70,7 +71,7 @@ from raftbook.errors import (
     StorageFullError,
 )
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.cbor import encode_item
 from raftbook.vocabulary.command_bytes import encode_logged, encode_step, first_level
 from raftbook.vocabulary.commands import (
@@ -83,56 +84,18 @@ from raftbook.vocabulary.commands import (
     SessionStep,
 )
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import NEWEST_LEVEL, WORK_LEVEL
+from raftbook.vocabulary.types import NEWEST_LEVEL
 
 REPORT_S: Final = 0.25
 DEFAULT_NOT_AFTER_S: Final = 5.0
 """How long a submission may wait for its place in the log, unless the client says otherwise."""
 
-CONFIGURATION_ORIGIN: Final = "configuration"
-"""The origin of the configured instruments, which no node submits."""
-
 READY_LAG_ENTRIES: Final = 64
 """A node this far behind what the leader had committed a moment ago still counts as caught up."""
-
-WORK_PAUSE_S: Final = 0.01
-"""The pause after an entry, before the leader logs one only for unfinished work. It leaves room for orders."""
 
 _NS: Final = 1_000_000_000
 
 _OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
-
-
-class MemberSettings(NamedTuple):
-    """`founding_commands`: what the first leader of a new cluster puts into the log before anything else, encoded.
-
-    `founders`: the commands that add the nodes of the configuration. They come before the founding commands, after the
-    one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
-    There, as in clusters from before there were levels, the leader enters the nodes when the level has been raised.
-
-    A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
-    commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
-    `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
-
-    With less than `storage_margin_bytes` free on its disk a member is full (see room.py). It puts `zeros_bytes`
-    ahead of its log at a time (see lone_writes.py).
-
-    `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
-    """
-
-    raft: RaftSettings = RaftSettings()
-    intake: IntakeLimits = IntakeLimits()
-    sequencer: SequencerLimits = SequencerLimits()
-    founding_commands: tuple[bytes, ...] = ()
-    founders: tuple[bytes, ...] = ()
-    snapshot_entries: int = 20_000
-    snapshot_log_bytes: int = 160 * 1024 * 1024
-    retain_entries: int = 10_000
-    retain_log_bytes: int = 32 * 1024 * 1024
-    storage_margin_bytes: int = DEFAULT_MARGIN_BYTES
-    release: Release = Release("simulated", NEWEST_LEVEL)
-    cluster_id: str | None = None
-    zeros_bytes: int = 256 * 1024
 
 
 class HeardReport(NamedTuple):
@@ -170,10 +133,7 @@ class Member:
         self._clock = clock
         self._wall_clock_ns = wall_clock_ns
         self._settings = settings
-        self._random = random_source
         self.identity = ClusterIdentity(node_id, folder, transport, settings.cluster_id)
-        self._founding_index = 0
-        """Of the entry with which this leader has founded the cluster, or has given it its id."""
         self.intake = Intake(folder.origin, settings.intake)
         self._sequencer = Sequencer(settings.sequencer)
         self._replica = Replica(folder.state, self.intake, self._sequencer, observer, self._show_life)
@@ -185,8 +145,6 @@ class Member:
         self._lost_connections = LostConnections(folder.origin)
         self._last_logoff = 0
         """The sequence of the last logoff that this member has made for another node."""
-        self._pause_after, self._pause_ends_at = 0, 0.0
-        """The last entry that left work unfinished, and the end of its WORK_PAUSE_S."""
         self._without_clock: set[str] = set()
         """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
         self._last_snapshot_index = folder.state.index
@@ -195,8 +153,6 @@ class Member:
         self.releases: dict[str, Release] = {node_id: settings.release}
         """What each node ran when it was connected last."""
         self._members = members
-        self.next_voters = VoterStep()
-        """What this leader does next for the nodes that should vote, or waits for."""
         self.raft = RaftNode(
             node_id=node_id,
             founders=tuple(sorted(members)),
@@ -211,6 +167,22 @@ class Member:
             random_source=random_source,
             settings=settings.raft,
             applied_index=folder.state.index,
+        )
+        self.proposer = Proposer(
+            node_id,
+            self.raft,
+            self._replica,
+            self.intake,
+            self._sequencer,
+            self.identity,
+            self.room,
+            self.releases,
+            folder,
+            transport,
+            settings,
+            clock,
+            self._agreed_clock_ns,
+            random_source,
         )
         self.raft.agreed_indexes = self._digests.agreed
         self.lone_writes = LoneWrites(folder.wal, self.raft, self.room, clock, settings.raft, settings.zeros_bytes)
@@ -257,7 +229,7 @@ class Member:
     def is_ready(self) -> bool:
         """There is a leader, and this member has applied what it had committed a moment ago."""
         if self.raft.leads:
-            return self.raft.ready_to_propose and not self._is_founding
+            return self.raft.ready_to_propose and not self.proposer.is_founding
         committed_index = self._leaders_commit_index
         return committed_index is not None and self.raft.applied_index + READY_LAG_ENTRIES >= committed_index
 
@@ -359,7 +331,7 @@ class Member:
             reason = why_not(command.level, nodes or self._members, self.releases)
             if reason is not None:
                 raise NotEnabledError(reason)
-        if isinstance(command, _OF_NODES) and self._lacks_founders:
+        if isinstance(command, _OF_NODES) and self.proposer.lacks_founders:
             raise BusyError("the leader has yet to enter the configured nodes into the log; try again", REPORT_S)
         if isinstance(command, RemoveNode):
             self._check_removal(command.node_id)
@@ -505,11 +477,11 @@ class Member:
         self._gossip.review(self._clock())
         if self.raft.leads:
             # So the next entry and the notice that the last one is committed leave in one write.
-            self._order_submissions()
+            self.proposer.order_submissions()
         self.raft.tick()
         self.identity.review(self.state)
         if self.raft.leads:
-            self._order_submissions()
+            self.proposer.order_submissions()
         elif len(self.intake) and self._may_gossip:
             self._send_submissions()
         return self.raft.is_behind
@@ -524,29 +496,14 @@ class Member:
         due_at = self.raft.due_at
         if len(self.intake):
             due_at = min(due_at, self._gossip.due_at)
-        next_expiry = self.state.exchange.next_expiry
-        if next_expiry is not None and self.raft.in_flight == 0 and self._may_propose:
-            due_at = min(due_at, self._clock() + self._wait_for_empty_entry_s(next_expiry))
-        return due_at
-
-    def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
-        """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
-        if not self.state.exchange.has_unfinished_work:
-            return (next_expiry - self._agreed_clock_ns()) / _NS
-        if self._pause_after != self.state.index:
-            self._pause_after, self._pause_ends_at = self.state.index, self._clock() + WORK_PAUSE_S
-        return self._pause_ends_at - self._clock()
+        return min(due_at, self.proposer.due_at)
 
     def hand_over(self) -> bool:
         """Begin to give leadership away, if this member has it, if possible to one with room on its disk.
 
         See `RaftNode.hand_over`.
         """
-        return self.raft.hand_over(among=self._voters_with_room or None)
-
-    @property
-    def _voters_with_room(self) -> list[str]:
-        return [peer for peer in self.room.peers_with_room(self._transport.connected) if peer in self.raft.voters]
+        return self.raft.hand_over(among=self.proposer.voters_with_room or None)
 
     def report(self) -> None:
         """Tell the peers how this member stands.
@@ -560,13 +517,10 @@ class Member:
         self._folder.wal.record_commit()
         self._compare_digests()
         self._check_membership()
-        self._change_voters()
-        self._help_learners()
-        if self._lacks_founders and self._may_propose:
-            # Every leader proposes the same dots until it has applied them, so they are executed once.
-            self._propose_configuration(self._settings.founders)
-        if self.raft.leads and self.storage_full and self._voters_with_room:
-            self.raft.hand_over(among=self._voters_with_room)
+        reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
+        self.proposer.review(has_learners=any(report.role == "learner" for report in reports))
+        if self.raft.leads and self.storage_full and self.proposer.voters_with_room:
+            self.raft.hand_over(among=self.proposer.voters_with_room)
         self._log_off_lost_connections()
 
     # What it does then.
@@ -595,31 +549,6 @@ class Member:
         self._transport.send_many(informed, WallClock(self._wall_clock_ns()))
 
     @property
-    def _may_propose(self) -> bool:
-        return self.raft.ready_to_propose and self.room.may_propose(self._transport.connected, self.raft.voters)
-
-    def _order_submissions(self) -> None:
-        if self._may_propose:
-            if self._sequencer.begin(self.raft.term, self.state.exchange.watermarks, self.intake.origin):
-                self._found_cluster()
-            if self._is_founding:
-                # No command is confirmed before a majority knows the id.
-                self._propose_cluster_id()
-                return
-            exchange = self.state.exchange
-            self._sequencer.restart_if_due(exchange.watermarks, self.raft.in_flight)
-            # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
-            while not self._folder.wal.is_writing and (runs := self._sequencer.pack(self.intake, self.raft.in_flight)):
-                entered_at = [run.origin.rpartition(".")[0] for run in runs]
-                entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
-                self.raft.propose(entry, entered_at)
-            next_expiry = exchange.next_expiry
-            if next_expiry is not None and self.raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
-                # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
-                # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
-                self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
-
-    @property
     def _may_gossip(self) -> bool:
         """With an empty log, it may be connected to two clusters. It must not carry commands from one to the other."""
         return self._folder.journal.last_index > 0
@@ -629,53 +558,6 @@ class Member:
         for peer, deltas in self._gossip.due(leader if leader in self._transport.connected else None):
             runs_message = tuple(RawRunMessage(*delta) for delta in deltas)
             self._transport.send(peer, IntakeDelta(runs_message))
-
-    def _found_cluster(self) -> None:
-        """The first leader of a new cluster does this before anything else gets into the log.
-
-        Not through the intake, where orders may wait already. Should its entry be lost, the next leader finds the
-        state as empty as this one did; the dots are the same, so they are executed once.
-        """
-        self._founding_index = 0
-        if self.state.exchange.watermarks:
-            return
-        settings, newest = self._settings, self._settings.release.feature_level
-        commands = settings.founding_commands
-        if settings.founders and why_not(newest, self.releases, self.releases) is None:
-            commands = (encode_command(RaiseLevel(newest)), *settings.founders, *commands)
-        if commands:
-            self._founding_index = self._propose_configuration(commands)
-
-    @property
-    def _is_founding(self) -> bool:
-        """Of a leader: the log lacks the first entries of the cluster, or its id."""
-        state = self.state
-        lacks_id = state.cluster_id is None or state.cluster_id != self.identity.cluster_id
-        return state.index < self._founding_index or (lacks_id and state.exchange.feature_level >= ID_LEVEL)
-
-    def _propose_cluster_id(self) -> None:
-        """A recovered cluster has its id already."""
-        if self.state.index >= self._founding_index:
-            cluster_id = self.identity.cluster_id or self.state.cluster_id or new_cluster_id(self._random)
-            self._founding_index = self.raft.propose_cluster_id(cluster_id)
-
-    @property
-    def _lacks_founders(self) -> bool:
-        """The feature level was raised in a cluster whose log has no nodes yet."""
-        exchange = self.state.exchange
-        return bool(self._settings.founders) and exchange.feature_level > 1 and not exchange.nodes
-
-    def _propose_configuration(self, commands: tuple[bytes, ...]) -> int:
-        first_sequence = self.state.exchange.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
-        run = RawRun(CONFIGURATION_ORIGIN, first_sequence, commands)
-        return self.raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
-
-    def _help_learners(self) -> None:
-        reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
-        is_needed = self.next_voters.needs_entry or any(report.role == "learner" for report in reports)
-        if is_needed and self._may_propose and self.raft.in_flight == 0:
-            # An entry that is committed without a node's help is what lets it vote.
-            self.raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _check_membership(self) -> None:
         """A removed node learns it from the log, like every other."""
@@ -690,26 +572,6 @@ class Member:
                 f"to join again, run `raftbook cluster add-node {self._node_id} --peer-address {record.peer_address} "
                 f"--api-address {record.api_address}`, and start it"
             )
-
-    def _change_voters(self) -> None:
-        """A leader brings the voters in line with the nodes in the log, one at a time (see membership.py)."""
-        nodes = self.state.exchange.nodes
-        if nodes:
-            # Those that were removed too, until they have read it.
-            self.raft.observers = nodes
-        self.next_voters = VoterStep()
-        voters, wanted = self.raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
-        if not wanted or not self._may_propose or not self.raft.may_propose_voters:
-            return
-        if self._folder.journal.newest_list.voters is None and any(node not in voters for node in nodes):
-            # A node that joins need not know all founders.
-            self.raft.propose_voters(voters)
-            return
-        self.next_voters = step = next_step(self._node_id, voters, wanted, self.raft.followers())
-        if step.voters is not None:
-            self.raft.propose_voters(step.voters)
-        elif step.hands_over:
-            self.raft.hand_over(among=[peer for peer in self._voters_with_room if peer in wanted])
 
     def _compare_digests(self) -> None:
         self._digests.review(self.state.index, self.state.digest_at)

@@ -9,7 +9,7 @@ from typing import Final
 
 from structlog import get_logger
 
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
 from raftbook.formats.json.asset_units import largest_total, warning_of_asset

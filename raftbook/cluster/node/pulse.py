@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from raftbook.cluster.node.garbage_collector import LOOK_INTERVAL_S, RegularLooks
+from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks
 
 BEATS_AFTER_WORK: Final = 2
 """Enough for the garbage collector to scan the young objects once more, and those that survived a scan."""

@@ -11,26 +11,24 @@ milliseconds (pulse.py).
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-import msgspec
 from mypy_extensions import mypyc_attr
 from prometheus_client.core import Metric
 from structlog import get_logger
 
-from raftbook import __version__
 from raftbook.basics.file_names import HISTORY_FOLDER
 from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.config.shared_settings import DURABILITY
-from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.member.digest_comparison import Difference
-from raftbook.cluster.member.member import REPORT_S, HeardReport, Member, MemberSettings
+from raftbook.cluster.member.member import REPORT_S, HeardReport, Member
 from raftbook.cluster.member.releases import check_level
+from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.event_log import (
@@ -50,6 +48,7 @@ from raftbook.cluster.node.history_supply import HistorySupply
 from raftbook.cluster.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
 from raftbook.cluster.node.log_writer import LogWriter, Worker, WorkerThread
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
+from raftbook.cluster.node.own_record import OwnRecord
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.pulse import Pulse, StallMeter, milliseconds
 from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
@@ -65,17 +64,12 @@ from raftbook.cluster.replication.network.messages import (
     LogReminder,
     Message,
     PeerNetwork,
-    Release,
     SnapshotChunk,
 )
 from raftbook.cluster.replication.network.settings import differences
-from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Batch
-from raftbook.engine import is_compiled
 from raftbook.errors import (
-    BusyError,
     LogConflictError,
     NoQuorumError,
     NotHeldError,
@@ -83,17 +77,15 @@ from raftbook.errors import (
     RaftbookError,
     StateDivergedError,
     StorageError,
-    StorageFullError,
 )
 from raftbook.records.feed import Feed
 from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.records import NodeRecord
-from raftbook.vocabulary.types import NEWEST_LEVEL, SIGNING_LEVEL, TradingStatus
+from raftbook.vocabulary.types import TradingStatus
 
 _log = get_logger()
 
@@ -106,7 +98,6 @@ REPORTS_A_MEASUREMENT: Final = 4
 REPORTS_UNTIL_ADDED: Final = 20
 """If a node has heard nothing of its cluster by its report of this number, after 5 s, it says what may help."""
 STATE_DIGEST_TIMEOUT_S: Final = 60.0
-TELL_ADDRESSES_AGAIN_S: Final = 5.0
 ENCODED_AT_ONCE: Final = 500
 """Of the commands of a large request: others have their turn after each 2 ms."""
 FIND_LEADER_S: Final = 2.0
@@ -166,8 +157,6 @@ class NodeService:
         self._started_at = float("inf")
         self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
         self._has_joined = False
-        self._tells_addresses_at = self._tells_key_at = 0.0
-        """When this node next makes sure that the log has its addresses (once after each start), and its key."""
         self._told_differences: set[Difference] = set()
         self._step_scheduled = False
         self._waking: asyncio.TimerHandle | None = None
@@ -186,6 +175,7 @@ class NodeService:
         """The nodes with whose addresses the transport works, if they are not the founders in the configuration."""
         self._transport: PeerNetwork
         self._member: Member
+        self._own_record: OwnRecord
         self._feed_keeper: FeedKeeper
         self.history: HistoryKeeper
         self._history_supply: HistorySupply
@@ -207,6 +197,7 @@ class NodeService:
             random_source=self._random,
             settings=settings or member_settings(self.config),
         )
+        self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock)
         self._feed_keeper = FeedKeeper(
             lambda: self._member.state, events_kept=self.config.limits.feed_events_kept, run=self._run_guarded
         )
@@ -588,7 +579,7 @@ class NodeService:
     @property
     def next_vote(self) -> str:
         """What this leader waits for before it gives a node its vote, or takes it; empty if it waits for nothing."""
-        return self._member.next_voters.reason
+        return self._member.proposer.next_voters.reason
 
     # What the log does to the state (ReplicaObserver).
 
@@ -767,7 +758,7 @@ class NodeService:
         self._review_freshness()
         self._history_supply.review()
         self._connect_to_peers()
-        self._tell_addresses()
+        self._own_record.tell_addresses()
         self._tell_key()
         if self._snapshots.writer.is_busy or self._member.snapshot_due() is not None:
             # The loop stands still for the fork, and often while memory is shared.
@@ -814,50 +805,8 @@ class NodeService:
                 f"{own.api_address}`",
             )
 
-    def _tell_addresses(self) -> None:
-        """If this node has moved since it last ran, the log gets the addresses at which it listens."""
-        member, own = self._member, self.config.node(self.node_id)
-        record = member.state.exchange.nodes.get(self.node_id)
-        if not member.is_ready:
-            # While it is kept out, a second process with its id may change the addresses.
-            self._tells_addresses_at = min(self._tells_addresses_at, self.clock() + TELL_ADDRESSES_AGAIN_S)
-        if self.clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
-            return
-        if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
-            return
-        if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
-            self._tells_addresses_at = float("inf")
-            return
-        self._tells_addresses_at = self.clock() + TELL_ADDRESSES_AGAIN_S
-        _log.warning(
-            "the cluster knows this node at other addresses, and is told those of the configuration",
-            peer_address=record.peer_address,
-            api_address=record.api_address,
-            fix="if this line repeats, another node has one of them; move that one with `raftbook cluster add-node`",
-        )
-        with contextlib.suppress(BusyError, StorageFullError):
-            member.submit([AddNode(own.id, own.peer_address, own.api_address)])
-
     def _tell_key(self) -> None:
-        """Enters the public half of this node's signing key, whenever the log has another one or none."""
-        member, key = self._member, self.signer.logged_key
-        exchange = member.state.exchange
-        record = exchange.nodes.get(self.node_id)
-        if record is None or record.removed_at is not None or record.signing_key == key:
-            return
-        # The command repeats the addresses in the log. It must not undo a move that is on its way.
-        own = self.config.node(self.node_id)
-        has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
-        is_due = self.clock() >= self._tells_key_at and not (has_moved and self._tells_addresses_at < float("inf"))
-        if is_due and exchange.feature_level >= SIGNING_LEVEL and member.is_ready and not member.raft.is_behind:
-            self._tells_key_at = self.clock() + TELL_ADDRESSES_AGAIN_S
-            if record.signing_key is not None:
-                _log.warning(
-                    "this node has a new signing key, so the list of voters may change",
-                    fix="publish the output of `raftbook cluster voters`, and keep the old list for old receipts",
-                )
-            with contextlib.suppress(BusyError, StorageFullError):
-                member.submit([AddNode(self.node_id, record.peer_address, record.api_address, signing_key=key)])
+        if self._own_record.tell_key(self.signer.logged_key):
             self._schedule_step()
 
     def _keep_nodes(self) -> None:
@@ -893,42 +842,3 @@ class NodeService:
         except StorageError as storage_error:
             _log.error("the evidence could not be saved", error=str(storage_error))
         self._on_failure(error)
-
-
-SNAPSHOT_LOG_BYTES: Final = 128 * 1024 * 1024
-"""With half as much, snapshots take 6 % of a busy cluster's time. With more, a restart replays for longer."""
-RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
-MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
-"""A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.
-
-A plain follower of a compiled leader gets the larger entries, and needs several times as long for each.
-"""
-
-
-def member_settings(config: Config) -> MemberSettings:
-    """The member's limits and founding commands."""
-    limits = config.limits
-    return MemberSettings(
-        raft=RaftSettings(
-            **msgspec.structs.asdict(config.raft),
-            # Not more: an entry goes whole, and a message that holds it must stay below the transport's bound.
-            append_limit_bytes=max(1024 * 1024, limits.max_entry_bytes),
-        ),
-        intake=IntakeLimits(
-            max_items=limits.intake_max_items,
-            max_bytes=limits.intake_max_bytes,
-            account_max_items=limits.account_max_items,
-            peer_max_items=limits.intake_max_items * len(config.nodes),
-            peer_max_bytes=limits.intake_max_bytes * len(config.nodes),
-        ),
-        sequencer=SequencerLimits(limits.max_in_flight_entries, limits.max_entry_bytes, MAX_ENTRY_COMMANDS),
-        founders=tuple(encode_command(node.to_command()) for node in config.founders),
-        founding_commands=tuple(map(encode_command, config.founding_commands)),
-        snapshot_entries=limits.snapshot_entries,
-        snapshot_log_bytes=SNAPSHOT_LOG_BYTES + RETAIN_LOG_BYTES,
-        retain_entries=limits.log_retain_entries,
-        retain_log_bytes=RETAIN_LOG_BYTES,
-        storage_margin_bytes=limits.storage_reserve_bytes,
-        release=Release(__version__, NEWEST_LEVEL),
-        cluster_id=config.cluster.id,
-    )

@@ -12,7 +12,8 @@ from prometheus_client.core import Metric
 
 from raftbook import __version__
 from raftbook.cluster.config.cluster import BinanceConfig, Config, NodeConfig, SecurityConfig
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN, DEFAULT_NOT_AFTER_S
+from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.feed_keeper import FeedKeeper
 from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.publisher import Publisher

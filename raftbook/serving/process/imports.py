@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from importlib import import_module
 
-from raftbook.cluster.node.garbage_collector import without_looks
+from raftbook.basics.garbage_collector import without_looks
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_founding_admin, other_than_configured
 from raftbook.cluster.config.cluster import Config
@@ -22,7 +23,6 @@ from raftbook.cluster.config.shared_settings import shared_settings
 from raftbook.cluster.maintenance.joining import authority_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.event_log import log_assets
-from raftbook.cluster.node.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.offline.node_folder import refuse_backup
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, cast
 
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.offline import Audit, EntryKind, LogEntry, Replay, StoredNode, audit_to_json
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import DamagedLogError, NotHeldError

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from raftbook.basics.child_processes import spawning
-from raftbook.cluster.member import cluster_identity, member, storage_folder
+from raftbook.cluster.member import cluster_identity, proposer, storage_folder
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.member import Member
@@ -319,14 +319,14 @@ def _propose_any(_: Any, node: RaftNode, voters: Voters) -> int:
     return index
 
 
-@_remedy("the voters change one by one", OWN, member, "next_step", _propose_any)
+@_remedy("the voters change one by one", OWN, proposer, "next_step", _propose_any)
 def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> VoterStep:
     """All changes of the voters in one entry."""
     step: VoterStep = next_step(leader, voters, wanted, followers)
     return step if step.voters is None else VoterStep(tuple(sorted({*wanted, leader})))
 
 
-@_remedy("a node gets its vote last", OWN, member, "next_step")
+@_remedy("a node gets its vote last", OWN, proposer, "next_step")
 def _vote_first(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], _followers: Any) -> Any:
     """A node gets its vote at once, whatever it holds."""
     able = Follower(answers=True, is_trusted=True, missing_entries=0)

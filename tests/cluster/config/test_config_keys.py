@@ -8,7 +8,7 @@ import pytest
 
 from raftbook.cluster.config.checks import check_founding_admin
 from raftbook.cluster.config.cluster_file import dumps, parse_config
-from raftbook.cluster.node.service import member_settings
+from raftbook.cluster.config.member_settings import member_settings
 from raftbook.errors import ConfigError
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import AddInstrument, CreateKey

@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.cluster.config.cluster_file import dumps, load_config
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.event_log import log_refused_configuration
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit

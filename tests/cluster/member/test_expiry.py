@@ -6,7 +6,9 @@ import random
 
 import pytest
 
-from raftbook.cluster.member.member import WORK_PAUSE_S, Member, MemberSettings
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.proposer import WORK_PAUSE_S
+from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.sequencer import SequencerLimits

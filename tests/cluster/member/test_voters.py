@@ -87,10 +87,10 @@ def test_a_node_that_is_promoted_votes_as_soon_as_it_has_caught_up():
         leader = cluster.settle()
         enter(cluster, add("n4"), PromoteNode("n4"))
         cluster.run_for(2.0)
-        assert leader.member.next_voters.reason == "n4 gets its vote when it is connected to the leader"
+        assert leader.member.proposer.next_voters.reason == "n4 gets its vote when it is connected to the leader"
         cluster.add_node()
         wait_for_voters(cluster, "n1", "n2", "n3", "n4", timeout_s=2.0)
-        assert leader.member.next_voters.reason == ""
+        assert leader.member.proposer.next_voters.reason == ""
         assert {node.status.role for node in cluster.running} == {"leader", "follower"}
 
 
@@ -160,7 +160,7 @@ def test_a_healthy_node_keeps_its_vote_while_the_majority_without_it_has_a_full_
         fill(cluster, full)
         enter(cluster, RemoveNode(removed.node_id))
         cluster.run_for(2.0)
-        assert "have room on their disks" in leader.member.next_voters.reason
+        assert "have room on their disks" in leader.member.proposer.next_voters.reason
         cluster.wait_applied(leader.propose(b"entry"), leader.node_id, removed.node_id)
         empty(cluster, full)
         wait_for_voters(cluster, *sorted((leader.node_id, full.node_id)))

@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from raftbook.cluster.node.garbage_collector import LOOK_INTERVAL_S
+from raftbook.basics.garbage_collector import LOOK_INTERVAL_S
 from raftbook.cluster.node.pulse import BEATS_AFTER_WORK, Pulse
 
 

@@ -23,7 +23,8 @@ from raftbook.cluster.replication.network.messages import (
     decode_handshake,
     encode,
 )
-from raftbook.cluster.replication.network.transport import Address, TransportLimits
+from raftbook.cluster.replication.network.peer_connection import TransportLimits
+from raftbook.cluster.replication.network.transport import Address
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import ProtocolError
 

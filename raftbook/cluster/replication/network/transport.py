@@ -2,20 +2,7 @@
 
 Of two nodes, the one with the smaller id dials, again and again for ever, and the other accepts: one connection for a
 pair, and no ties. Peers may come and go (`set_peers`). A fault of a peer or of the network ends a connection and never
-more than that: it is logged, and made anew.
-
-    dialling end                        accepting end
-    Hello, ClusterNotice,     ──▶       checks them; on a fault answers Refusal and closes
-    Settings
-    checks them               ◀──       the same three; closes if the clusters differ, or one has weaker security
-    keep-alive with the       ──▶       established
-    epoch of that Hello
-    established
-
-The dialling end proposes the newest protocol version that it speaks, and the accepting end repeats it in its Hello.
-If that is refused, the dialling end dials again with the version before. The accepting end takes the connection as
-established, and replaces an earlier one of the same peer, only when the dialling end has sent back the epoch: so a node
-that was dialled by mistake disturbs nothing.
+more than that: it is logged, and made anew. peer_connection.py has the handshake.
 
 While a cluster's nodes are those of its configuration, nobody else is let in. Where the log names them, two nodes may
 have different parts of it, and so different names and addresses. Then every node of the cluster is let in, and the
@@ -35,13 +22,10 @@ dialled stays. A node without a log cannot know which of the two is the case, so
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import secrets
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from enum import Enum
 from functools import partial
 from itertools import cycle
 from typing import Final, NamedTuple, TypeVar, cast
@@ -50,15 +34,7 @@ from structlog import get_logger
 
 from raftbook.basics.listening import Acceptor, ListenAddress, connect_protocol
 from raftbook.cluster.replication.network.binding import why_apart
-from raftbook.cluster.replication.network.frames import (
-    HANDSHAKE_EPOCH,
-    HEADER_SIZE_BYTES,
-    KEEP_ALIVE,
-    FrameDecoder,
-    frame_header,
-)
 from raftbook.cluster.replication.network.messages import (
-    CLUSTER_ID_VERSION,
     OLDEST_PROTOCOL_VERSION,
     PROTOCOL_VERSION,
     RELEASE_VERSION,
@@ -67,317 +43,10 @@ from raftbook.cluster.replication.network.messages import (
     ClusterNotice,
     Hello,
     Message,
-    Refusal,
-    Settings,
-    decode,
-    decode_handshake,
     encode,
 )
+from raftbook.cluster.replication.network.peer_connection import PeerConnection, TransportLimits
 from raftbook.cluster.replication.network.settings import why_weaker
-from raftbook.errors import ProtocolError
-
-_MEBIBYTE: Final = 2**20
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TransportLimits:
-    """Bounds of the peer network. Beyond each of them a connection is closed, and the log says why."""
-
-    handshake_timeout_s: float = 2.0
-    """From dialling or accepting to an established connection."""
-    idle_timeout_s: float = 2.0
-    """Without a byte from the peer. An end with nothing to say sends a keep-alive four times in this time."""
-    redial_min_delay_s: float = 0.05
-    redial_max_delay_s: float = 0.5
-    wait_to_be_dialled_s: float = 1.0
-    """Where the log names the nodes: after this time without a connection, the larger id dials as well."""
-    drain_timeout_s: float = 1.0
-    """For what is still to be written, when the transport stops or a Hello is refused."""
-    max_handshake_size_bytes: int = 4096
-    max_message_size_bytes: int = 8 * _MEBIBYTE
-    max_outgoing_size_bytes: int = 64 * _MEBIBYTE
-    """Written to a peer and not yet taken by the operating system."""
-    max_strangers: int = 64
-    """Accepted connections whose handshake is under way; one more makes the oldest of them go."""
-    max_strangers_per_source: int = 16
-    max_unknown_nodes: int = 16
-    """Nodes of the cluster that are connected, but that this one's log does not name (yet, or any more)."""
-
-
-class State(Enum):
-    CONNECTING = "connecting"
-    HELLO_EXPECTED = "hello expected"
-    NOTICE_EXPECTED = "notice expected"
-    SETTINGS_EXPECTED = "settings expected"
-    CONFIRMATION_EXPECTED = "confirmation expected"
-    ESTABLISHED = "established"
-    CLOSED = "closed"
-
-
-class PeerConnection:
-    """One connection to a peer: handshake, frames, bounds and timeouts. It decides nothing about peers.
-
-    Within `send` it tells its owner nothing but `connection_changed`. It has the methods of asyncio.Protocol, but
-    cannot inherit from it, because it is compiled.
-    """
-
-    def __init__(
-        self,
-        owner: TcpPeerTransport,
-        limits: TransportLimits,
-        *,
-        epoch: int,
-        dialled: str | None,
-        protocol_version: int = PROTOCOL_VERSION,
-    ) -> None:
-        """`protocol_version` is what a dialling end proposes."""
-        self.dialled: Final = dialled
-        """The peer that was dialled; None on the accepting end."""
-        self.protocol_version: Final = protocol_version
-        self.is_version_refused = False
-        """The other end does not speak `protocol_version`."""
-        self.source = ""
-        """Address of the other end, without the port."""
-        self.hello: Hello | None = None
-        self.notice: ClusterNotice | None = None
-        self.settings: dict[str, str] = {}
-        """Those of the other end. An older release tells none."""
-        self.state = State.CONNECTING
-        self.close_reason = ""
-        self.ended: Final = asyncio.Event()
-        self.established_at_s = float("inf")
-        self._owner = owner
-        self._limits = limits
-        self._epoch = epoch
-        self._peer_epoch = HANDSHAKE_EPOCH
-        self._decoder = FrameDecoder(epoch=HANDSHAKE_EPOCH, max_payload_size_bytes=limits.max_handshake_size_bytes)
-        self._loop = asyncio.get_running_loop()
-        self._timer: asyncio.TimerHandle | None = None
-        self._outgoing: list[bytes] = []
-        self._outgoing_size_bytes = 0
-        self._received_at_s = self._sent_at_s = self._loop.time()
-
-    @property
-    def closed(self) -> bool:
-        return self.state is State.CLOSED
-
-    @property
-    def peer(self) -> str:
-        """The node at the other end, of a connection that is or was established."""
-        assert self.hello is not None
-        return self.hello.node_id
-
-    def certified_names(self) -> frozenset[str]:
-        """The alternative DNS names in the other end's certificate, of a connection with TLS."""
-        certificate = self._transport.get_extra_info("peercert") or {}
-        return frozenset([name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS"])
-
-    # What the node asks for.
-
-    def send(self, payload: bytes) -> bool:
-        """Whether `payload` was taken. It leaves with `flush` or, in one write with all else, when the turn ends."""
-        if self.state is not State.ESTABLISHED:
-            return False
-        assert 0 < len(payload) <= self._limits.max_message_size_bytes, "the sender splits what is too large"
-        waiting_size_bytes = self._outgoing_size_bytes + self._transport.get_write_buffer_size()
-        if waiting_size_bytes + HEADER_SIZE_BYTES + len(payload) > self._limits.max_outgoing_size_bytes:
-            self.close(f"it reads too slowly: {waiting_size_bytes} bytes are waiting to be sent")
-            return False
-        self._write(self._peer_epoch, payload)
-        return True
-
-    def close(self, reason: str) -> None:
-        """End the connection at once. The owner is told in a later turn of the loop."""
-        if not self.closed:
-            self._set_closed(reason)
-            self._transport.abort()
-
-    def drain_and_close(self, reason: str) -> None:
-        """End the connection when what was sent is written, at the latest after `drain_timeout_s`."""
-        if not self.closed:
-            self.flush()
-            self._set_closed(reason)
-            self._transport.close()
-            self._timer = self._loop.call_later(self._limits.drain_timeout_s, self._transport.abort)
-
-    def abandon(self) -> None:
-        """Whoever dialled has given up, perhaps in the very moment in which the connection came about.
-
-        uvloop then closes it and tells nobody; so this end takes it as lost.
-        """
-        if self.state is not State.CONNECTING and not self.ended.is_set():
-            self.close("the attempt to connect was canceled")
-            self.connection_lost(None)
-
-    # What asyncio tells.
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports have the methods of asyncio.Transport, but not the class.
-        self._transport = cast("asyncio.Transport", transport)
-        with contextlib.suppress(OSError):  # macOS refuses it once the other end has gone.
-            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.source = str(transport.get_extra_info("peername", ("unknown",))[0])
-        self.state = State.HELLO_EXPECTED
-        timeout_s = self._limits.handshake_timeout_s
-        reason = f"the handshake did not finish within {timeout_s} s"
-        self._timer = self._loop.call_later(timeout_s, self.close, reason)
-        if self.dialled is not None:
-            self._greet(self.protocol_version)
-        self._owner.connection_opened(self)
-
-    def data_received(self, data: bytes) -> None:
-        if self.closed:
-            return
-        self._received_at_s = self._loop.time()
-        try:
-            self._decoder.receive(data)
-            while self.state is not State.CLOSED and (payload := self._decoder.next_payload()) is not None:
-                self._payload_received(payload)
-        except ProtocolError as error:
-            self.close(f"it violated the protocol: {error}")
-        except Exception as error:  # noqa: BLE001 (asyncio would hide an OSError; the node's handler must see all)
-            self.close("a message could not be processed")
-            self._loop.call_exception_handler({"message": "a callback of the peer network failed", "exception": error})
-
-    def eof_received(self) -> None:
-        """The loop closes the connection."""
-
-    def pause_writing(self) -> None:
-        """`send` has a limit of its own."""
-
-    def resume_writing(self) -> None:
-        """Nothing was paused."""
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if self.ended.is_set():
-            return  # It was abandoned, and this loop is one that tells.
-        if not self.closed:
-            self._set_closed(f"the connection failed: {exc}" if exc else "the other end closed the connection")
-        if self._timer is not None:
-            self._timer.cancel()
-        self.ended.set()
-        self._owner.connection_ended(self)
-
-    # Handshake.
-
-    def _payload_received(self, payload: bytes) -> None:
-        if self.state is State.ESTABLISHED:
-            if payload != KEEP_ALIVE:
-                self._owner.on_message(self.peer, decode(payload))
-        elif self.state is State.CONFIRMATION_EXPECTED and payload == KEEP_ALIVE:
-            self._establish()
-        else:
-            message = decode_handshake(payload)
-            if isinstance(message, Refusal):
-                # Every release has these words in that reason, and in no other.
-                self.is_version_refused = "protocol version" in message.reason
-                self.close(f"it refused the connection: {message.reason}")
-            elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
-                self.hello = message
-                self.state = State.NOTICE_EXPECTED
-                if not CLUSTER_ID_VERSION <= message.protocol_version <= PROTOCOL_VERSION:
-                    self._greeted()
-            elif self.state is State.NOTICE_EXPECTED and isinstance(message, ClusterNotice):
-                assert self.hello is not None
-                self.notice = message
-                self.state = State.SETTINGS_EXPECTED
-                if self.hello.protocol_version < SETTINGS_VERSION:
-                    self._greeted()
-            elif self.state is State.SETTINGS_EXPECTED and isinstance(message, Settings):
-                self.settings = dict(message.values)
-                self._greeted()
-            else:
-                raise ProtocolError(f"received a {type(message).__name__} at the wrong place of the handshake")
-
-    def _greet(self, protocol_version: int) -> None:
-        """The first frames of each direction have no epoch, for their receiver has not been heard yet."""
-        self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, protocol_version)))
-        if protocol_version >= CLUSTER_ID_VERSION:
-            self._write(HANDSHAKE_EPOCH, encode(self._owner.notice()))
-        if protocol_version >= SETTINGS_VERSION:
-            self._write(HANDSHAKE_EPOCH, encode(Settings(tuple(self._owner.own_settings.items()))))
-
-    def _greeted(self) -> None:
-        hello, notice = self.hello, self.notice
-        assert hello is not None
-        reason = self._owner.refusal_reason(self, hello)
-        apart = None if reason is not None else self._owner.why_kept_out(hello, notice, self.settings)
-        if apart is not None and notice is not None and self.dialled is None:
-            # So the other end finds the same.
-            self._greet(hello.protocol_version)
-            self.drain_and_close(f"refused: {apart}")
-        elif reason := reason or apart:
-            self._write(HANDSHAKE_EPOCH if self.dialled is None else hello.epoch, encode(Refusal(reason[:500])))
-            self.drain_and_close(f"refused: {reason}")
-        elif self.dialled is None:
-            self._peer_epoch = hello.epoch
-            self._greet(hello.protocol_version)
-            self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_handshake_size_bytes)
-            self.state = State.CONFIRMATION_EXPECTED
-        else:
-            self._peer_epoch = hello.epoch
-            self._write(hello.epoch, KEEP_ALIVE)
-            self._establish()
-
-    def _establish(self) -> None:
-        assert self.hello is not None
-        assert self._timer is not None
-        self._timer.cancel()
-        self._decoder.expect(epoch=self._epoch, max_payload_size_bytes=self._limits.max_message_size_bytes)
-        self.state = State.ESTABLISHED
-        self.established_at_s = self._loop.time()
-        self._watch_later()
-        self._owner.connection_established(self, self.hello)
-
-    def _watch_later(self) -> None:
-        due_at_s = self._loop.time() + self._limits.idle_timeout_s / 4
-        self._timer = self._loop.call_at(due_at_s, self._watch, due_at_s)
-
-    def _watch(self, due_at_s: float) -> None:
-        """Four times in `idle_timeout_s`: see whether the other end lives, and show that this one does."""
-        now_s = self._loop.time()
-        interval_s = self._limits.idle_timeout_s / 4
-        # The time in which this process stood still does not count. The other end may have had the same long entry.
-        self._received_at_s = min(now_s, self._received_at_s + max(0.0, now_s - due_at_s))
-        if now_s - self._received_at_s >= self._limits.idle_timeout_s:
-            self.close(f"nothing was received for {self._limits.idle_timeout_s} s")
-            return
-        # After a long pause of this process the keep-alive goes out before anything else can time out.
-        if now_s - self._sent_at_s >= interval_s and not self._outgoing:
-            self._write(self._peer_epoch, KEEP_ALIVE)
-        self._watch_later()
-
-    # Writing.
-
-    def _write(self, epoch: int, payload: bytes) -> None:
-        if not self._outgoing:
-            owner = self._owner
-            if not owner.unflushed and not owner.is_flush_expected:
-                self._loop.call_soon(owner.flush)
-            owner.unflushed.append(self)
-        self._outgoing.append(frame_header(epoch, payload))
-        if payload:
-            self._outgoing.append(payload)
-        self._outgoing_size_bytes += HEADER_SIZE_BYTES + len(payload)
-
-    def flush(self) -> None:
-        """Write what `send` took."""
-        if not self._outgoing:
-            return
-        if self.state is not State.CLOSED:
-            self._sent_at_s = self._loop.time()
-            self._transport.writelines(self._outgoing)
-        self._outgoing = []
-        self._outgoing_size_bytes = 0
-
-    def _set_closed(self, reason: str) -> None:
-        self.state = State.CLOSED
-        self.close_reason = reason
-        self._owner.connection_changed()
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-
 
 Address = tuple[str, int]
 """Host and port; config.Address is one."""

@@ -31,7 +31,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from raftbook.cluster.member.member import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.cluster.replication.membership import decode_voters, is_majority
 from raftbook.cluster.replication.network.binding import decode_cluster_id

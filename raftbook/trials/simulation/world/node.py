@@ -11,7 +11,8 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from raftbook.cluster.member.member import REPORT_S, Member, MemberSettings
+from raftbook.cluster.member.member import REPORT_S, Member
+from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import Hello, Message, Release
 from raftbook.engine.exchange import Exchange

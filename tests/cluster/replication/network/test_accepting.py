@@ -14,7 +14,8 @@ from structlog.testing import capture_logs
 
 from raftbook.basics import listening
 from raftbook.basics.listening import Acceptor, connect_protocol
-from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts, TransportLimits
+from raftbook.cluster.replication.network.peer_connection import TransportLimits
+from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
 from tests.support.certificates import make_certificates
 
 if TYPE_CHECKING:

@@ -34,7 +34,8 @@ from raftbook.cluster.replication.network.messages import (
     decode_handshake,
     encode,
 )
-from raftbook.cluster.replication.network.transport import TcpPeerTransport, TransportLimits
+from raftbook.cluster.replication.network.peer_connection import TransportLimits
+from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
 from tests.support.tcp_proxy import TcpProxy
@@ -42,7 +43,7 @@ from tests.support.tcp_proxy import TcpProxy
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from raftbook.cluster.replication.network.transport import PeerConnection
+    from raftbook.cluster.replication.network.peer_connection import PeerConnection
 
 CLUSTER = "test-3"
 HOST = "127.0.0.1"

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from raftbook.basics.listening import ListenAddress
-from raftbook.cluster.replication.network.transport import TcpPeerTransport, TransportLimits
+from raftbook.cluster.replication.network.peer_connection import TransportLimits
+from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from tests.cluster.replication.pysyncobj_faults.limits import leave_descriptors, start_flood
 
 if TYPE_CHECKING:

@@ -16,23 +16,10 @@ from raftbook.formats.fix import orders, tags
 from raftbook.formats.fix.codec import Field, digits_of, encoded, time_text, written
 from raftbook.formats.fix.echoes import Routes, amount_in
 from raftbook.formats.json.numbers import average_price, decimal_text, price_text
-from raftbook.formats.json.pieces import NO_PIECE, Piece
 from raftbook.vocabulary import codes
-from raftbook.vocabulary.event_bytes import (
-    FIELD_SIZES,
-    NIL,
-    SHORT_ARRAY,
-    TRUE,
-    after_fields,
-    array_head,
-    decode_order,
-    decode_plain,
-    decode_report,
-    encode_plain,
-    integer_at,
-    text_at,
-)
-from raftbook.vocabulary.events import OrderState, SessionReport
+from raftbook.vocabulary.event_bytes import array_head, decode_order, decode_plain, decode_report, encode_plain
+from raftbook.vocabulary.events import Fill, OrderState, SessionReport, place_of
+from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import PERCENT_DECIMALS, OrderStatus, OrderType, Reason, Side, Trigger
 
@@ -67,11 +54,33 @@ _NOT_WORKING: Final = encoded(written([(tags.WORKING_INDICATOR, "N")]))
 _SELF_TRADE: Final = Reason.SELF_TRADE.value.encode()
 REPLACED_TO_ZERO: Final = Reason.REPLACED_TO_ZERO.value.encode()
 
-_WITH_FILL: Final[i64] = SHORT_ARRAY + SessionReport.__struct_fields__.index("fill") + 1
-"""The first byte of a report that ends with its fill."""
-_FIELDS_BEFORE_TAIL: Final[i64] = OrderState.__struct_fields__.index("list_id")
-_WORDS: Final = 4
-"""The fields from `side` to `post_only`. Each has one byte."""
+_KIND: Final[i64] = place_of(SessionReport, "kind")
+_LOG_INDEX: Final[i64] = place_of(SessionReport, "log_index")
+_TIMESTAMP: Final[i64] = place_of(SessionReport, "timestamp")
+_EVENT_NUMBER: Final[i64] = place_of(SessionReport, "event_number")
+_ORDER: Final[i64] = place_of(SessionReport, "order")
+_NAME: Final[i64] = place_of(SessionReport, "name")
+_FORMER_NAME: Final[i64] = place_of(SessionReport, "former_name")
+_REASON: Final[i64] = place_of(SessionReport, "reason")
+_FILL: Final[i64] = place_of(SessionReport, "fill")
+_ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
+_ACCOUNT: Final[i64] = place_of(OrderState, "account")
+_PRICE: Final[i64] = place_of(OrderState, "price")
+_QUANTITY: Final[i64] = place_of(OrderState, "quantity")
+_FILLED_QUANTITY: Final[i64] = place_of(OrderState, "filled_quantity")
+_LEAVES_QUANTITY: Final[i64] = place_of(OrderState, "leaves_quantity")
+_NOTIONAL: Final[i64] = place_of(OrderState, "notional")
+_ORDER_STATUS: Final[i64] = place_of(OrderState, "status")
+_STOP_PRICE: Final[i64] = place_of(OrderState, "stop_price")
+_DISPLAY_QUANTITY: Final[i64] = place_of(OrderState, "display_quantity")
+_EXPIRE_TIME: Final[i64] = place_of(OrderState, "expire_time")
+_LIST_ID: Final[i64] = place_of(OrderState, "list_id")
+_FILL_TRADE_ID: Final[i64] = Fill._fields.index("trade_id")
+_FILL_PRICE: Final[i64] = Fill._fields.index("price")
+_FILL_QUANTITY: Final[i64] = Fill._fields.index("quantity")
+_FILL_IS_MAKER: Final[i64] = Fill._fields.index("is_maker")
+_FILL_FEE: Final[i64] = Fill._fields.index("fee")
+
 _MOST_KINDS: Final = 256
 _MOST_NUMBERS: Final = 1_024
 _MOST_TERMS: Final = 10_000
@@ -132,7 +141,7 @@ class _Terms:
     __slots__ = ("instrument", "numbers", "side_letter", "symbol", "text", "type_text")
 
     def __init__(self, raw: bytes, instruments: Mapping[str, Instrument]) -> None:
-        account, symbol, side, order_type, time_in_force, post_only = decode_plain(array_head(2 + _WORDS) + raw)
+        account, symbol, side, order_type, time_in_force, post_only = decode_plain(array_head(_PRICE - _ACCOUNT) + raw)
         instrument = instruments[symbol]
         names: list[Field] = [(tags.ACCOUNT, account), (tags.SYMBOL, symbol), (tags.SIDE, SIDE_VALUES[side])]
         self.symbol: str = symbol
@@ -207,41 +216,42 @@ def status_of(order: OrderState) -> str:
 
 def is_execution(report: bytes) -> bool:
     """Whether this report of an outbox tells that an order has changed or traded. All others have later fields."""
-    return report[0] <= _WITH_FILL
+    cursor = Cursor()
+    cursor.open(report, 0)
+    return cursor.field_count <= _FILL + 1
 
 
 @final
 class ExecutionText:
     """Its methods return a message without header and trailer. `time_ns` is the time of the last `report`."""
 
-    __slots__ = ("_at", "_is_drop_copy", "_place", "_raw", "_route", "_routes", "_status", "_time_text", "time_ns")
+    __slots__ = ("_fields", "_is_drop_copy", "_report", "_route", "_routes", "_status", "_time_text", "time_ns")
 
     def __init__(self, routes: Routes | None = None, *, is_drop_copy: bool = False) -> None:
         self._is_drop_copy = is_drop_copy
         self._routes = None if is_drop_copy else routes
         self.time_ns: int = 0
         self._time_text = b""
-        self._place = NO_PIECE
-        """Log index and time. Its text is the log index."""
-        self._raw = b""
-        self._at: i64 = 0
+        self._report = Cursor()
+        self._fields = Cursor()
+        """Reads the order of the report."""
         self._route = b""
         self._status: i64 = 0
         """These two are of the last order."""
 
     def report(self, raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
         """For a report that `is_execution`."""
-        self._raw = raw
-        kind: i64 = raw[1]
-        if not self._place.stands_at(raw, 2):
-            self._read_place()
-        self._at = 2 + self._place.size
-        event = digits_of(self._integer())
+        report = self._report
+        report.open(raw, 0)
+        kind, log_index = report.integer(_KIND), digits_of(report.integer(_LOG_INDEX))
+        time_ns: int = report.integer(_TIMESTAMP)
+        if time_ns != self.time_ns or not self._time_text:
+            self.time_ns, self._time_text = time_ns, time_text(time_ns).encode()
+        event = digits_of(report.integer(_EVENT_NUMBER))
         self._route = b""
-        order, terms = self._order(instruments)
-        name = self._text()
-        former_name = self._text()
-        reason = self._text()
+        report.has(_ORDER)
+        order, terms = self._order(raw, report.at, instruments)
+        name, former_name, reason = report.text(_NAME), report.text(_FORMER_NAME), report.text(_REASON)
         more = b"58=%b\x01" % reason if reason else b""  # Text
         if kind == codes.TRADE:
             exec_type, more = _TRADE, self._fill(terms)
@@ -268,57 +278,31 @@ class ExecutionText:
             b"17=%b-%b\x01"  # ExecID
             b"150=%b\x01%b"  # ExecType
             b"60=%b\x01%b"  # TransactTime
-        ) % (self._route, name, former, self._place.text, event, exec_type, order, self._time_text, more)
+        ) % (self._route, name, former, log_index, event, exec_type, order, self._time_text, more)
 
     def order(self, order: OrderState, instrument: Instrument) -> bytes:
         """Only the fields that describe the order."""
-        self._raw, self._at = encode_plain(order), 0
-        return self._order({order.symbol: instrument})[0]
+        return self._order(encode_plain(order), 0, {order.symbol: instrument})[0]
 
-    def _integer(self) -> i64:
-        raw, at = self._raw, self._at
-        first: i64 = raw[at]
-        self._at = at + FIELD_SIZES[first]
-        return first if first < 0x80 else integer_at(raw, at)
-
-    def _text(self) -> bytes:
-        """Empty if the field is not set."""
-        raw, at = self._raw, self._at
-        if raw[at] == NIL:
-            self._at = at + 1
-            return b""
-        text = text_at(raw, at)
-        self._at = at + (FIELD_SIZES[raw[at]] or 2 + len(text))  # No name or reason has 256 bytes.
-        return text
-
-    def _read_place(self) -> None:
-        self._at = 2
-        log_index = self._integer()
-        self.time_ns = self._integer()
-        self._time_text = time_text(self.time_ns).encode()
-        self._place = Piece(self._raw[2 : self._at], 2, digits_of(log_index))
-
-    def _order(self, instruments: Mapping[str, Instrument]) -> tuple[bytes, _Terms]:
-        raw, begin = self._raw, self._at
-        self._at = begin + 3
-        order_id = digits_of(self._integer())
+    def _order(self, raw: bytes, begin: i64, instruments: Mapping[str, Instrument]) -> tuple[bytes, _Terms]:
+        fields = self._fields
+        fields.open(raw, begin)
+        order_id = digits_of(fields.integer(_ORDER_ID))
         terms = self._terms(instruments)
         numbers = terms.numbers
-        price = self._integer()
-        quantity = self._integer()
-        filled = self._integer()
-        leaves = self._integer()
-        notional = self._integer()
-        self._status = status = self._integer()
+        price = fields.integer(_PRICE)
+        quantity = fields.integer(_QUANTITY)
+        filled = fields.integer(_FILLED_QUANTITY)
+        leaves = fields.integer(_LEAVES_QUANTITY)
+        notional = fields.integer(_NOTIONAL)
+        self._status = status = fields.integer(_ORDER_STATUS)
         later = b"" if price == codes.NONE else b"44=%b\x01" % numbers.price(price)  # Price
-        if (stop_price := self._integer()) != codes.NONE:
+        if (stop_price := fields.integer(_STOP_PRICE)) != codes.NONE:
             later += b"99=%b\x01" % numbers.price(stop_price)  # StopPx
-        if (display_quantity := self._integer()) != codes.NONE:
+        if (display_quantity := fields.integer(_DISPLAY_QUANTITY)) != codes.NONE:
             later += b"111=%b\x01" % numbers.quantity(display_quantity)  # MaxFloor
-        self._at += FIELD_SIZES[raw[self._at]]  # The visible quantity.
-        if (expire_time := self._integer()) != codes.NONE:
+        if (expire_time := fields.integer(_EXPIRE_TIME)) != codes.NONE:
             later += b"126=%b\x01" % time_text(expire_time).encode()  # ExpireTime
-        self._at += 1  # Self-trade prevention.
         if status in (codes.UNTRIGGERED, codes.INACTIVE):
             later += _NOT_WORKING
         text = (
@@ -332,7 +316,7 @@ class ExecutionText:
             order_id,
             _status_text(status, filled),
             terms.text,
-            terms.type_text if raw[begin + 2] == _FIELDS_BEFORE_TAIL else self._tail(begin),
+            self._tail(begin) if fields.field_count > _LIST_ID else terms.type_text,
             numbers.quantity(quantity),
             later,
             numbers.quantity(leaves if _is_live(status) else 0),
@@ -345,11 +329,11 @@ class ExecutionText:
         return text, terms
 
     def _terms(self, instruments: Mapping[str, Instrument]) -> _Terms:
-        """Passes over the client order id first."""
-        raw = self._raw
-        begin = after_fields(raw, self._at, 1)
-        self._at = after_fields(raw, begin, 2) + _WORDS
-        key = raw[begin : self._at]
+        fields = self._fields
+        fields.has(_ACCOUNT)
+        begin = fields.at
+        fields.has(_PRICE)
+        key = fields.raw[begin : fields.at]
         terms = _TERMS.get(key)
         if terms is None or terms.instrument is not instruments[terms.symbol]:
             if len(_TERMS) >= _MOST_TERMS:
@@ -359,29 +343,27 @@ class ExecutionText:
 
     def _tail(self, begin: i64) -> bytes:
         """The type, the list and the amount of the order that begins there. Few orders have a tail."""
-        self._at = after_fields(self._raw, begin, 1)
-        order = decode_order(self._raw[begin : self._at])
+        self._fields.at = begin
+        order = decode_order(self._fields.next_values(1))
         self._route = b"" if self._routes is None else encoded(route_of(order, self._routes))
         more: list[Field] = [(tags.LIST_ID, order.client_list_id), (tags.CASH_ORDER_QTY, _amount_of(order))]
         return encoded(written([*_type_of(order), *more]))
 
     def _fill(self, terms: _Terms) -> bytes:
-        """It is the last field of its report."""
-        numbers = terms.numbers
-        self._at += 1
-        trade_id = digits_of(self._integer())
-        price = numbers.price(self._integer())
-        quantity = numbers.quantity(self._integer())
-        raw, at = self._raw, self._at
+        numbers, fill = terms.numbers, self._report
+        fill.open_field(_FILL)
+        trade_id = digits_of(fill.integer(_FILL_TRADE_ID))
+        price = numbers.price(fill.integer(_FILL_PRICE))
+        quantity = numbers.quantity(fill.integer(_FILL_QUANTITY))
         text = (
             b"31=%b\x01"  # LastPx
             b"32=%b\x01"  # LastQty
             b"527=%b\x01"  # SecondaryExecID
             b"851=%b\x01"  # LastLiquidityInd
-        ) % (price, quantity, trade_id, _MAKER if raw[at] == TRUE else _TAKER)
-        if raw[at + 2] == NIL:
+        ) % (price, quantity, trade_id, _MAKER if fill.flag(_FILL_IS_MAKER) else _TAKER)
+        if not fill.has(_FILL_FEE):
             return text
-        (mantissa, decimals), asset = decode_plain(array_head(2) + raw[at + 2 :])
+        (mantissa, decimals), asset = decode_plain(array_head(2) + fill.next_values(2))
         fee, asset = decimal_text(mantissa, decimals), asset or terms.instrument.quote_asset
         fields: list[Field] = [(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, asset)]
         return text + encoded(written(fields))

@@ -40,10 +40,8 @@ from raftbook.serving.doors.fix.protocol.executions import (
 from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
 from raftbook.serving.doors.fix.protocol.requests import Named, Refusal
 from raftbook.serving.doors.fix.protocol.service import Reject
-from raftbook.vocabulary import codes
-from raftbook.vocabulary.cbor import HEAD_SIZES, NULL, UNSIGNED, CborReader
 from raftbook.vocabulary.command_bytes import decode_command
-from raftbook.vocabulary.commands import CancelAll, NewList, NewOrder
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.event_bytes import decode_report, encode_plain
 from raftbook.vocabulary.events import OrderState, SessionReport
 from raftbook.vocabulary.records import Instrument
@@ -281,18 +279,12 @@ def _refused_in(report: SessionReport) -> Refusal | Reject:
 
 
 def _refusal_of(raw: bytes, name: str, reason: str, detail: str | None) -> Refusal:
-    """Of a request that has become this command. `name` is its ClOrdID.
-
-    Many cancels are refused, since their orders have traded. So the name of their order is read where it stands.
-    """
-    reader = CborReader(raw, HEAD_SIZES[raw[0]] + 1)
-    number = reader.head(UNSIGNED)
-    if number in (codes.CANCEL_ORDER, codes.REPLACE_ORDER):
-        reader.text_bytes()
-        original = CborReader(raw, reader.at + 1).text_bytes().decode() if raw[reader.at] == NULL else None
-        kind = kinds.ORDER_CANCEL_REQUEST if number == codes.CANCEL_ORDER else kinds.ORDER_CANCEL_REPLACE_REQUEST
-        return Refusal(kind, (Named(name),), original, reason, detail)
+    """Returns the refusal of a request that has become this command. `name` is its ClOrdID."""
     command = decode_command(raw)
+    if isinstance(command, CancelOrder):
+        return Refusal(kinds.ORDER_CANCEL_REQUEST, (Named(name),), command.client_order_id, reason, detail)
+    if isinstance(command, ReplaceOrder):
+        return Refusal(kinds.ORDER_CANCEL_REPLACE_REQUEST, (Named(name),), command.client_order_id, reason, detail)
     if isinstance(command, NewOrder):
         amount = command.spend or command.proceeds
         tag, size = (tags.ORDER_QTY, command.quantity) if amount is None else (tags.CASH_ORDER_QTY, amount)

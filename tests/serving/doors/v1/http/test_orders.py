@@ -436,30 +436,18 @@ async def test_an_unknown_order_is_a_404_that_names_near_ones(http):
     assert (await http.get("/v1/orders/999")).json()["code"] == "unknown_order"
 
 
-async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(http, service):
+async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(http):
     """An account may have very many, and any client may ask for what does not exist."""
-
-    class LookedAt(dict):
-        names: list[str]
-
-        def __reversed__(self):
-            for name in list(self)[::-1]:
-                self.names.append(name)
-                yield name
-
-        def values(self):
-            raise AssertionError("nobody needs all of them")
 
     commands = [{"op": "new", **order(f"order-{number}", price="1.00", quantity="1")} for number in range(300)]
     assert (await http.post("/v1/commands", json=commands)).status_code == 200
-    account = service.state.exchange.registry.accounts["alice"]
-    account.open_orders = looked_at = LookedAt(account.open_orders)
-    looked_at.names = []
 
     response = await http.get("/v1/orders/by-client-id/alice/order299")
 
     assert response.json()["near"][0] == "order-299"
-    assert len(looked_at.names) == MOST_COMPARED
+    for number, is_named in ((300 - MOST_COMPARED, True), (299 - MOST_COMPARED, False)):
+        near = (await http.get(f"/v1/orders/by-client-id/alice/order{number}")).json()["near"]
+        assert (f"order-{number}" in near) is is_named
     unknown = await http.get("/v1/orders/by-client-id/nobody/order299")
     assert (unknown.status_code, unknown.json()["near"]) == (404, [])
 

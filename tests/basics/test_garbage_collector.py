@@ -10,7 +10,7 @@ from collections import deque
 
 import pytest
 
-from raftbook.cluster.node.garbage_collector import (
+from raftbook.basics.garbage_collector import (
     YOUNG_OBJECTS,
     RegularLooks,
     tune_garbage_collector,

@@ -1,0 +1,58 @@
+"""What a configuration means for a member of the cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from raftbook import __version__
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.intake import IntakeLimits
+from raftbook.cluster.member.settings import MemberSettings
+from raftbook.cluster.replication.network.messages import (
+    Release,
+)
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.sequencer import SequencerLimits
+from raftbook.engine import is_compiled
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+SNAPSHOT_LOG_BYTES: Final = 128 * 1024 * 1024
+"""With half as much, snapshots take 6 % of a busy cluster's time. With more, a restart replays for longer."""
+RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
+MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
+"""A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.
+
+A plain follower of a compiled leader gets the larger entries, and needs several times as long for each.
+"""
+
+
+def member_settings(config: Config) -> MemberSettings:
+    """The member's limits and founding commands."""
+    limits = config.limits
+    return MemberSettings(
+        raft=RaftSettings(
+            **msgspec.structs.asdict(config.raft),
+            # Not more: an entry goes whole, and a message that holds it must stay below the transport's bound.
+            append_limit_bytes=max(1024 * 1024, limits.max_entry_bytes),
+        ),
+        intake=IntakeLimits(
+            max_items=limits.intake_max_items,
+            max_bytes=limits.intake_max_bytes,
+            account_max_items=limits.account_max_items,
+            peer_max_items=limits.intake_max_items * len(config.nodes),
+            peer_max_bytes=limits.intake_max_bytes * len(config.nodes),
+        ),
+        sequencer=SequencerLimits(limits.max_in_flight_entries, limits.max_entry_bytes, MAX_ENTRY_COMMANDS),
+        founders=tuple(encode_command(node.to_command()) for node in config.founders),
+        founding_commands=tuple(map(encode_command, config.founding_commands)),
+        snapshot_entries=limits.snapshot_entries,
+        snapshot_log_bytes=SNAPSHOT_LOG_BYTES + RETAIN_LOG_BYTES,
+        retain_entries=limits.log_retain_entries,
+        retain_log_bytes=RETAIN_LOG_BYTES,
+        storage_margin_bytes=limits.storage_reserve_bytes,
+        release=Release(__version__, NEWEST_LEVEL),
+        cluster_id=config.cluster.id,
+    )

@@ -1,0 +1,46 @@
+"""The limits and the founding commands of a member."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftbook.cluster.intake import IntakeLimits
+from raftbook.cluster.replication.network.messages import (
+    Release,
+)
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.sequencer import SequencerLimits
+from raftbook.cluster.replication.storage.storage_space import DEFAULT_MARGIN_BYTES
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+
+class MemberSettings(NamedTuple):
+    """`founding_commands`: what the first leader of a new cluster puts into the log before anything else, encoded.
+
+    `founders`: the commands that add the nodes of the configuration. They come before the founding commands, after the
+    one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
+    There, as in clusters from before there were levels, the leader enters the nodes when the level has been raised.
+
+    A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
+    commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
+    `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
+
+    With less than `storage_margin_bytes` free on its disk a member is full (see room.py). It puts `zeros_bytes`
+    ahead of its log at a time (see lone_writes.py).
+
+    `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
+    """
+
+    raft: RaftSettings = RaftSettings()
+    intake: IntakeLimits = IntakeLimits()
+    sequencer: SequencerLimits = SequencerLimits()
+    founding_commands: tuple[bytes, ...] = ()
+    founders: tuple[bytes, ...] = ()
+    snapshot_entries: int = 20_000
+    snapshot_log_bytes: int = 160 * 1024 * 1024
+    retain_entries: int = 10_000
+    retain_log_bytes: int = 32 * 1024 * 1024
+    storage_margin_bytes: int = DEFAULT_MARGIN_BYTES
+    release: Release = Release("simulated", NEWEST_LEVEL)
+    cluster_id: str | None = None
+    zeros_bytes: int = 256 * 1024

@@ -1,0 +1,79 @@
+"""Keeps true what the log says of this node: its addresses and its signing key."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.cluster.config.cluster import NodeConfig
+from raftbook.cluster.member.member import Member
+from raftbook.errors import (
+    BusyError,
+    StorageFullError,
+)
+from raftbook.vocabulary.commands import AddNode
+from raftbook.vocabulary.types import SIGNING_LEVEL
+
+_log = get_logger()
+
+TELL_AGAIN_S: Final = 5.0
+
+
+class OwnRecord:
+    """Call its methods now and then. They submit a command where the log differs."""
+
+    def __init__(self, member: Member, own: NodeConfig, clock: Callable[[], float]) -> None:
+        self._member = member
+        self._own = own
+        self._clock = clock
+        self._tells_addresses_at = self._tells_key_at = 0.0
+        """When this node next makes sure that the log has its addresses (once after each start), and its key."""
+
+    def tell_addresses(self) -> None:
+        """If this node has moved since it last ran, the log gets the addresses at which it listens."""
+        member, own = self._member, self._own
+        record = member.state.exchange.nodes.get(own.id)
+        if not member.is_ready:
+            # While it is kept out, a second process with its id may change the addresses.
+            self._tells_addresses_at = min(self._tells_addresses_at, self._clock() + TELL_AGAIN_S)
+        if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
+            return
+        if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
+            return
+        if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
+            self._tells_addresses_at = float("inf")
+            return
+        self._tells_addresses_at = self._clock() + TELL_AGAIN_S
+        _log.warning(
+            "the cluster knows this node at other addresses, and is told those of the configuration",
+            peer_address=record.peer_address,
+            api_address=record.api_address,
+            fix="if this line repeats, another node has one of them; move that one with `raftbook cluster add-node`",
+        )
+        with contextlib.suppress(BusyError, StorageFullError):
+            member.submit([AddNode(own.id, own.peer_address, own.api_address)])
+
+    def tell_key(self, key: str) -> bool:
+        """Enters the public half of this node's signing key, if the log has another one or none. True if it did."""
+        member, own = self._member, self._own
+        exchange = member.state.exchange
+        record = exchange.nodes.get(own.id)
+        if record is None or record.removed_at is not None or record.signing_key == key:
+            return False
+        # The command repeats the addresses in the log. It must not undo a move that is on its way.
+        has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
+        is_due = self._clock() >= self._tells_key_at and not (has_moved and self._tells_addresses_at < float("inf"))
+        if is_due and exchange.feature_level >= SIGNING_LEVEL and member.is_ready and not member.raft.is_behind:
+            self._tells_key_at = self._clock() + TELL_AGAIN_S
+            if record.signing_key is not None:
+                _log.warning(
+                    "this node has a new signing key, so the list of voters may change",
+                    fix="publish the output of `raftbook cluster voters`, and keep the old list for old receipts",
+                )
+            with contextlib.suppress(BusyError, StorageFullError):
+                member.submit([AddNode(own.id, record.peer_address, record.api_address, signing_key=key)])
+            return True
+        return False
