@@ -276,7 +276,10 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         waiting += _restore_book(state, read_orders, book, own_fees.get(book.instrument.symbol, {}))
     _restore_unpaid(state, row.books)
     for account_name, rows in row.closed_orders:
-        _restore_closed(state, account_name, _each(rows, use_up), trust_closed)
+        try:
+            _restore_closed(state, account_name, _each(rows, use_up), trust_closed)
+        except LookupError as error:
+            raise ValueError("snapshot: a closed order is cut off, or belongs to an unknown instrument") from error
     _register(registry, waiting)
     for item in row.refused_orders:
         is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)

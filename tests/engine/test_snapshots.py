@@ -140,6 +140,13 @@ class TestSnapshot:
         with pytest.raises(ValueError, match=complaint):
             Exchange.from_snapshot(snapshot)
 
+    @pytest.mark.parametrize("alter", [lambda closed: closed[:9], lambda closed: closed.replace(b"ACME", b"NONE")])
+    def test_trusted_bytes_that_cannot_be_read_are_no_snapshot(self, alter):
+        snapshot = exchange_with_closed_orders(CLOSED_BYTES_LEVEL).to_snapshot()
+        snapshot[8][0][1][0] = alter(snapshot[8][0][1][0])
+        with pytest.raises(ValueError, match="is cut off, or belongs to an unknown instrument"):
+            Exchange.from_snapshot(snapshot, trust_closed=True)
+
     @pytest.mark.parametrize("trust_closed", [False, True])
     @pytest.mark.parametrize(("level", "kinds"), [(4, [list, list]), (CLOSED_BYTES_LEVEL, [bytes, list])])
     def test_a_closed_order_is_bytes_from_level_5_on_unless_it_was_replaced(self, level, kinds, trust_closed):

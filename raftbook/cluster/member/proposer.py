@@ -37,7 +37,7 @@ _NS: Final = 1_000_000_000
 
 
 class Proposer:
-    """Its methods do nothing unless the member leads, and may propose."""
+    """It proposes nothing unless the member leads, and the voters have room on their disks."""
 
     def __init__(
         self,

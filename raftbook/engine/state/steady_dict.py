@@ -2,7 +2,7 @@
 
 A dict copies all its items when it grows, and also after many have come and gone. With a million orders, that stops a
 node for a tenth of a second. So this one begins another dict whenever its newest is full. Up to PART items, it is one
-dict. Beyond that, a lookup asks each part.
+dict. Beyond that, a lookup asks each part: at most two for every PART items that it has had at one time.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PART: Final = 160_000
 
 @final
 class SteadyDict(Generic[_K, _V]):
-    """Keeps its items in the order in which they came, like a dict. No value is None."""
+    """Keeps its items in the order in which they came, like a dict. No value is None, and `==` compares no items."""
 
     __slots__ = ("_newest", "_older")
 

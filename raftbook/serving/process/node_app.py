@@ -21,6 +21,7 @@ from raftbook.serving.server.origins import AllowedOrigins
 from raftbook.serving.server.server import BoundedServer
 
 if TYPE_CHECKING:
+    from raftbook.serving.doors.binance.common.rate_limits import RateLimits
     from raftbook.serving.doors.fix.door import FixDoor
 
 
@@ -28,7 +29,11 @@ class NodeApp(Entrance):
     """It runs in the loop of `service`. `server` returns the figures of the server that runs it."""
 
     def __init__(
-        self, service: Node, server: Callable[[], ServerFigures] = ServerFigures, more_doors: Iterable[Door] = ()
+        self,
+        service: Node,
+        server: Callable[[], ServerFigures] = ServerFigures,
+        more_doors: Iterable[Door] = (),
+        binance_limits: RateLimits | None = None,
     ) -> None:
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
@@ -36,7 +41,7 @@ class NodeApp(Entrance):
         if config.binance.enabled:
             from raftbook.serving.doors.binance.door import binance_door  # noqa: PLC0415 (a node without it starts sooner)
 
-            doors.append(binance_door(desk))
+            doors.append(binance_door(desk, binance_limits))
         self.fix_figures = FixFigures()
         doors.append(
             door_of_node(

@@ -16,7 +16,7 @@ It only translates: commands, events, history and limits are those of /v1. The e
     common/labels       what an order keeps of its request, for its answers
     common/order_text   the answers to new orders and cancels, written straight as JSON
     common/time_unit    times in microseconds
-    common/rate_limits  the limits of a node as Binance shows them
+    common/rate_limits  counts requests and orders, and shows their limits
     common/errors       errors with Binance's codes and texts
     common/backend      what requests over HTTP and over WebSockets share
 """

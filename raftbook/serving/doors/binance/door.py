@@ -12,6 +12,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.binance import streams, ws_api
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.errors import BinanceError
+from raftbook.serving.doors.binance.common.rate_limits import NodeLimits, RateLimits
 from raftbook.serving.doors.binance.http_api import HttpApi, refusal
 from raftbook.serving.doors.binance.websocket import options_of
 from raftbook.serving.server.conversation import Upgrade, is_handshake
@@ -20,8 +21,8 @@ from raftbook.serving.server.entrance import Door
 PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 
 
-def binance_door(desk: NodeDesk) -> Door:
-    backend = Backend(desk)
+def binance_door(desk: NodeDesk, limits: RateLimits | None = None) -> Door:
+    backend = Backend(desk, limits or NodeLimits(desk.clock))
     http_api, market_streams = HttpApi(backend), streams.Streams(backend)
 
     def answer_handshake(scope: Scope) -> Response:

@@ -28,9 +28,6 @@ from raftbook.serving.server.formats.problems import STALE_HEADER
 from raftbook.serving.server.formats.responses import response_of
 from raftbook.vocabulary.types import Role
 
-_USED_WEIGHT: Final = "X-MBX-USED-WEIGHT-1M"
-_USED_IN_SECOND: Final = "X-MBX-USED-WEIGHT-1S"
-_ORDER_COUNT: Final = "X-MBX-ORDER-COUNT-10S"
 _KEY: Final = b"x-mbx-apikey"
 _TIME_UNIT: Final = b"x-mbx-time-unit"
 
@@ -46,10 +43,7 @@ class HttpApi:
         """For metrics and logs, which know a request by its route."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        caller = caller_of(scope)
-        headers = {_USED_WEIGHT: str(self._backend.weights.add(caller.address))}
-        if caller.rules.of_addresses.is_set:
-            headers[_USED_IN_SECOND] = str(caller.rules.of_addresses.used(caller.address))
+        headers: dict[str, str] = {}
         if (stale_since := self._backend.reads.stale_since) is not None:
             headers[STALE_HEADER] = str(stale_since)
         has_microseconds = False
@@ -60,6 +54,7 @@ class HttpApi:
         except ClientDisconnect:
             return  # Nothing was done, and nobody reads an answer.
         except Exception as error:  # noqa: BLE001 (told by `refusal`)
+            headers |= self._backend.limits.headers(caller_of(scope), None)
             response = refusal(error, headers, has_microseconds=has_microseconds)
         await response(scope, receive, send)
 
@@ -69,6 +64,7 @@ class HttpApi:
         place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:
+            self._backend.limits.count_request(caller_of(scope), scope["path"], {})
             raise BinanceError(UNSUPPORTED)
         scope["route"] = self.routes[place]
         accepted = list_header_of(scope, b"accept")
@@ -80,6 +76,7 @@ class HttpApi:
         query = scope["query_string"]
         given = fields_of(body) | fields_of(query)
         caller, signer = caller_of(scope), None
+        self._backend.limits.count_request(caller, request.name or request.path, given)
         if request.role is not None:
             key = header_of(scope, _KEY) or ""
             signed = signed_part(query) + signed_part(body)
@@ -87,8 +84,8 @@ class HttpApi:
             signer = self._backend.keys.signer(caller, key, signed, signature, given, request.role, now)
             keep_caller(scope, caller)
         answer = await self._backend.answer(request, given, caller, signer, has_microseconds=has_microseconds)
-        if signer is not None and request.role is Role.TRADE:
-            headers[_ORDER_COUNT] = str(self._backend.order_counts.of(signer.account))
+        account = signer.account if signer is not None and request.role is Role.TRADE else None
+        headers |= self._backend.limits.headers(caller, account)
         return answer
 
 

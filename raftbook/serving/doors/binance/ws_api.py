@@ -109,18 +109,23 @@ class ApiSession(MessageSession):
         requests = self._requests
         requests.has_begun()
         message_id, method, shows_limits = message.id, method_of(message), None
+        given: dict[str, str] = {}
         try:
-            caller = self._admit()
-            given = texts_of(message.params)
+            try:
+                caller = self._admit()
+                given = texts_of(message.params)
+            finally:
+                self._backend.limits.count_request(self._visit.caller, method, given)
             del message  # It may be long, and the answer may take seconds.
             shows_limits = shows_limits_in(given)
-            result = await self._carry_out(caller, method, given)
+            result, account = await self._carry_out(caller, method, given)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             requests.refuse(message_id, error, shows_limits)
         else:
-            requests.say(message_id, result, shows_limits)
+            requests.say(message_id, result, shows_limits, account)
 
-    async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> object:
+    async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> tuple[object, str | None]:
+        """Returns the result, and the account if the request is a command."""
         request, own = REQUESTS_BY_NAME.get(method), _OWN_REQUESTS.get(method)
         known = request or own
         if known is None:
@@ -132,11 +137,12 @@ class ApiSession(MessageSession):
             pieces = await self._backend.answer(
                 request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
             )
-            return pieces[0] if len(pieces) == 1 else LongResult(pieces)
+            account = signer.account if signer is not None and request.role is Role.TRADE else None
+            return pieces[0] if len(pieces) == 1 else LongResult(pieces), account
         assert own is not None
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)
-        return await own.handle(self, signer, given.get(own.parameter))
+        return await own.handle(self, signer, given.get(own.parameter)), None
 
     async def _submit(self, caller: Caller, command: Command) -> Report:
         if not self._socket.is_open:

@@ -25,7 +25,6 @@ from raftbook.serving.desk.request import Request
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.calls import FLAG, TIMEOUT_S, Signer
 from raftbook.serving.doors.binance.common.errors import MALFORMED, BinanceError, Fault, fault_of
-from raftbook.serving.doors.binance.common.rate_limits import address_limits
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
 from raftbook.serving.doors.binance.handlers.orders import Submission, execution_of, read_cancel, read_order, refusal_in
@@ -42,7 +41,7 @@ _values_of: Final = msgspec.json.Decoder(dict[str, Raw] | None).decode
 _text_of: Final = msgspec.json.Decoder(str).decode
 _usual_values_of: Final = msgspec.json.Decoder(dict[str, str | int]).decode
 _Raw: Final = Raw
-_TOO_MANY_REQUESTS: Final = 429
+_TOO_MANY_REQUESTS: Final = (418, 429)
 _QUOTE: Final = ord('"')
 
 
@@ -116,6 +115,7 @@ class OpenRequests:
             if state is None:
                 state = self._state = self._backend.reads.state
                 self._now = self._backend.reads.log_time_now
+            self._backend.limits.count_request(self._caller, known.name, given)
             caller = self._backend.desk.admit(self._address)
             shows_limits = shows_limits_in(given)
             call = self._backend.call(known, given, caller, self.signer(caller, given, known.role, self._now))
@@ -187,7 +187,7 @@ class OpenRequests:
         if result is None:
             self._run(self._answer_from_history(order, execution))
         else:
-            self.say(order.message_id, _Raw(result), order.shows_limits)
+            self.say(order.message_id, _Raw(result), order.shows_limits, order.submission.command.account)
 
     async def _answer_from_history(self, order: _Order, execution: Execution) -> None:
         try:
@@ -195,13 +195,13 @@ class OpenRequests:
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(order.message_id, error, order.shows_limits)
         else:
-            self.say(order.message_id, _Raw(result), order.shows_limits)
+            self.say(order.message_id, _Raw(result), order.shows_limits, order.submission.command.account)
 
-    def say(self, message_id: object, result: object, shows_limits: bool | None) -> None:
+    def say(self, message_id: object, result: object, shows_limits: bool | None, account: str | None) -> None:
         """A result that is `bytes` is JSON whose times have the unit of the connection already."""
         if isinstance(result, LongResult):
             before = dumps({"id": message_id, "status": 200})[:-1] + b',"result":'
-            limits = dumps(self._with_limits({}, shows_limits))[1:]
+            limits = dumps(self._with_limits({}, shows_limits, account))[1:]
             after = limits if limits == b"}" else b"," + limits
             self._outlet.write_long(frame_in_pieces(Encoding.JSON, [before, *result.pieces, after]))
             return
@@ -209,26 +209,25 @@ class OpenRequests:
             result = _Raw(result)
         elif self._has_microseconds:
             result = in_microseconds(result)
-        self._write({"id": message_id, "status": 200, "result": result}, shows_limits)
+        self._write({"id": message_id, "status": 200, "result": result}, shows_limits, account)
 
     def refuse(self, message_id: object, error: Exception, shows_limits: bool | None) -> None:
         self._say_fault(message_id, fault_of(error), shows_limits)
 
     def _say_fault(self, message_id: object, fault: Fault, shows_limits: bool | None) -> None:
-        if fault.status == _TOO_MANY_REQUESTS:
+        if fault.status in _TOO_MANY_REQUESTS:
             now, wait_ns = self._backend.reads.log_time_now, math.ceil((fault.retry_after_s or 1.0) * 1e9)
             times = {"serverTime": now // MILLISECOND_NS, "retryAfter": (now + wait_ns) // MILLISECOND_NS + 1}
             fault = fault._replace(data={**(fault.data or {}), **times})
         error = in_microseconds(fault.to_json()) if self._has_microseconds else fault.to_json()
-        self._write({"id": message_id, "status": fault.status, "error": error}, shows_limits)
+        self._write({"id": message_id, "status": fault.status, "error": error}, shows_limits, None)
 
-    def _write(self, answer: Json, shows_limits: bool | None) -> None:
-        self._outlet.write_soon(text_frame(dumps(self._with_limits(answer, shows_limits))))
+    def _write(self, answer: Json, shows_limits: bool | None, account: str | None) -> None:
+        self._outlet.write_soon(text_frame(dumps(self._with_limits(answer, shows_limits, account))))
 
-    def _with_limits(self, answer: Json, shows_limits: bool | None) -> Json:
-        count = self._backend.weights.add(self._address)
+    def _with_limits(self, answer: Json, shows_limits: bool | None, account: str | None) -> Json:
         if self.shows_limits if shows_limits is None else shows_limits:
-            answer["rateLimits"] = address_limits(self._caller, count)
+            answer["rateLimits"] = self._backend.limits.in_answer(self._caller, account)
         return answer
 
 

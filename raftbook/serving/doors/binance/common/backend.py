@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
-from raftbook.serving.doors.binance.common.calls import Call, Counts, Request, Signer, Submit
+from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit
 from raftbook.serving.doors.binance.common.keys import Signatures
-from raftbook.serving.doors.binance.common.rate_limits import ADDRESS_INTERVAL_S, ORDERS_INTERVAL_S
+from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
 from raftbook.serving.server.formats.media_types import JSON
 
@@ -14,15 +14,14 @@ from raftbook.serving.server.formats.media_types import JSON
 class Backend:
     """The node's desk, and the counts that only this API has."""
 
-    def __init__(self, desk: NodeDesk) -> None:
+    def __init__(self, desk: NodeDesk, limits: RateLimits) -> None:
         self.desk = desk
         self.reads = desk.reads
         self.keys = Signatures(desk)
-        self.weights = Counts(ADDRESS_INTERVAL_S, desk.clock)
-        self.order_counts = Counts(ORDERS_INTERVAL_S, desk.clock)
+        self.limits = limits
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
-        return Call(self.desk, caller, request.read(given), self.order_counts, signer)
+        return Call(self.desk, caller, request.read(given), self.limits, signer)
 
     async def answer(
         self,

@@ -26,6 +26,7 @@ from raftbook.serving.doors.binance.common.errors import (
     BinanceError,
     Fault,
 )
+from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
@@ -58,31 +59,6 @@ class Signer:
         """The client's id for an order or a list of the request that has none. A copy of the request has the same."""
 
 
-@final
-class Counts:
-    """How many requests each address has sent in the present interval, or how many orders each account."""
-
-    MOST_NAMES: Final = 20_000
-
-    def __init__(self, interval_s: int, clock: Callable[[], float]) -> None:
-        self._clock = clock
-        self._interval_s = interval_s
-        self._interval = 0
-        self._counts: dict[str, int] = {}
-
-    def add(self, name: str) -> int:
-        """Count one more, and return how many there are."""
-        count = self._counts[name] = self.of(name) + 1
-        return count
-
-    def of(self, name: str) -> int:
-        interval = int(self._clock() // self._interval_s)
-        if interval != self._interval or len(self._counts) >= self.MOST_NAMES:
-            self._interval = interval
-            self._counts.clear()
-        return self._counts.get(name, 0)
-
-
 Submit = Callable[[Caller, Command], Awaitable[Report]]
 
 
@@ -91,13 +67,12 @@ class Call:
     """A request with the values of its parameters by name: what was sent, the default, or None."""
 
     def __init__(
-        self, desk: NodeDesk, caller: Caller, values: dict[str, Any], order_counts: Counts, signer: Signer | None = None
+        self, desk: NodeDesk, caller: Caller, values: dict[str, Any], limits: RateLimits, signer: Signer | None = None
     ) -> None:
         self.desk = desk
         self.caller = caller
         self.values = values
-        self.order_counts = order_counts
-        """How many orders each account has sent."""
+        self.limits = limits
         self.signer = signer
         """Who sent it, if the request needs a key."""
         self.submit: Submit | None = None

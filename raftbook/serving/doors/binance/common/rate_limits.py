@@ -1,47 +1,113 @@
-"""The limits of a node as Binance shows them.
-
-A node limits the requests of each address, and the signed ones of each key, in every second. That limit comes first.
-The one after it follows from it. It is for the interval that Binance's clients look for.
-"""
+"""Counts requests and orders, and shows their limits as Binance does."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Final, Protocol, final
 
 from raftbook.formats.json import Json
 from raftbook.serving.desk.caller import Caller
 
-ADDRESS_INTERVAL_S: Final = 60
-ORDERS_INTERVAL_S: Final = 10
+_ADDRESS_INTERVAL_S: Final = 60
+_ORDERS_INTERVAL_S: Final = 10
 
 
-def all_limits(caller: Caller) -> list[Json]:
-    """As `exchangeInfo` has them."""
-    limits = address_limits(caller, 0) + key_limits(caller, 0)
-    return [{name: value for name, value in limit.items() if name != "count"} for limit in limits]
+class RateLimits(Protocol):
+    """Those of a node, or Binance's own in a sandbox. The methods that count may raise BinanceError."""
+
+    def count_request(self, caller: Caller, name: str, given: Mapping[str, str], /) -> None:
+        """`name` is that on /ws-api, or else the path. `given` are the parameters, not checked yet."""
+
+    def count_orders(self, account: str, count: int, /) -> None: ...
+    def listed(self, caller: Caller, /) -> list[Json]:
+        """The limits as `exchangeInfo` has them."""
+
+    def of_account(self, caller: Caller, account: str, /) -> list[Json]:
+        """The limits on orders, with their counts."""
+
+    def in_answer(self, caller: Caller, account: str | None, /) -> list[Json]:
+        """The `rateLimits` of an answer on /ws-api. An answer to a command has an `account`."""
+
+    def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
+        """The same for an answer over HTTP."""
 
 
-def address_limits(caller: Caller, minute_count: int) -> list[Json]:
-    """`minute_count` is how many requests the address has sent in this minute."""
-    limit = caller.rules.of_addresses
-    if not limit.is_set:
-        return []
-    return [
-        _limit("REQUEST_WEIGHT", "SECOND", 1, limit.requests_per_s, limit.used(caller.address)),
-        _limit("REQUEST_WEIGHT", "MINUTE", 1, ADDRESS_INTERVAL_S * limit.requests_per_s, minute_count),
-    ]
+@final
+class _Counts:
+    """How many requests each address has sent in the present interval, or how many orders each account."""
+
+    MOST_NAMES: Final = 20_000
+
+    def __init__(self, interval_s: int, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._interval_s = interval_s
+        self._interval = 0
+        self._counts: dict[str, int] = {}
+
+    def add(self, name: str, count: int) -> None:
+        self._counts[name] = self.of(name) + count
+
+    def of(self, name: str) -> int:
+        interval = int(self._clock() // self._interval_s)
+        if interval != self._interval or len(self._counts) >= self.MOST_NAMES:
+            self._interval = interval
+            self._counts.clear()
+        return self._counts.get(name, 0)
 
 
-def key_limits(caller: Caller, order_count: int) -> list[Json]:
-    """`order_count` is how many orders the account has sent in this interval. A node without keys has no such limit."""
-    limit = caller.rules.of_keys
-    if not limit.is_set or caller.rules.current is None:
-        return []
-    return [
-        _limit("ORDERS", "SECOND", 1, limit.requests_per_s, limit.used(caller.name)),
-        _limit("ORDERS", "SECOND", ORDERS_INTERVAL_S, ORDERS_INTERVAL_S * limit.requests_per_s, order_count),
-    ]
+@final
+class NodeLimits:
+    """The desk limits the requests of each address, and the signed ones of each key, in every second.
+
+    That limit comes first in each list. The one after it follows from it, for the interval that clients look for.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._requests = _Counts(_ADDRESS_INTERVAL_S, clock)
+        self._orders = _Counts(_ORDERS_INTERVAL_S, clock)
+
+    def count_request(self, caller: Caller, _name: str, _given: Mapping[str, str], /) -> None:
+        self._requests.add(caller.address, 1)
+
+    def count_orders(self, account: str, count: int, /) -> None:
+        self._orders.add(account, count)
+
+    def listed(self, caller: Caller, /) -> list[Json]:
+        return without_counts(self.in_answer(caller, None) + self.of_account(caller, ""))
+
+    def of_account(self, caller: Caller, account: str, /) -> list[Json]:
+        """A node without keys has no such limit."""
+        limit = caller.rules.of_keys
+        if not limit.is_set or caller.rules.current is None:
+            return []
+        most, count = _ORDERS_INTERVAL_S * limit.requests_per_s, self._orders.of(account)
+        return [
+            limit_json("ORDERS", "SECOND", 1, limit.requests_per_s, limit.used(caller.name)),
+            limit_json("ORDERS", "SECOND", _ORDERS_INTERVAL_S, most, count),
+        ]
+
+    def in_answer(self, caller: Caller, _account: str | None, /) -> list[Json]:
+        limit = caller.rules.of_addresses
+        if not limit.is_set:
+            return []
+        most, count = _ADDRESS_INTERVAL_S * limit.requests_per_s, self._requests.of(caller.address)
+        return [
+            limit_json("REQUEST_WEIGHT", "SECOND", 1, limit.requests_per_s, limit.used(caller.address)),
+            limit_json("REQUEST_WEIGHT", "MINUTE", 1, most, count),
+        ]
+
+    def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
+        headers = {"X-MBX-USED-WEIGHT-1M": str(self._requests.of(caller.address))}
+        if caller.rules.of_addresses.is_set:
+            headers["X-MBX-USED-WEIGHT-1S"] = str(caller.rules.of_addresses.used(caller.address))
+        if account is not None:
+            headers["X-MBX-ORDER-COUNT-10S"] = str(self._orders.of(account))
+        return headers
 
 
-def _limit(kind: str, interval: str, number: int, limit: int, count: int) -> Json:
+def limit_json(kind: str, interval: str, number: int, limit: int, count: int) -> Json:
     return {"rateLimitType": kind, "interval": interval, "intervalNum": number, "limit": limit, "count": count}
+
+
+def without_counts(limits: list[Json]) -> list[Json]:
+    return [{name: value for name, value in limit.items() if name != "count"} for limit in limits]

@@ -15,7 +15,6 @@ from raftbook.serving.desk.list_pasts import order_states
 from raftbook.serving.desk.order_pasts import if_answered, last_change
 from raftbook.serving.doors.binance.common import market_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
-from raftbook.serving.doors.binance.common.rate_limits import key_limits
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.market import find_trades, named_instruments
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
@@ -171,4 +170,4 @@ async def filters(call: Call) -> Json:
 
 async def order_counts(call: Call) -> list[Json]:
     """How many orders the account has sent to this node."""
-    return key_limits(call.caller, call.order_counts.of(call.known_signer.account))
+    return call.limits.of_account(call.caller, call.known_signer.account)

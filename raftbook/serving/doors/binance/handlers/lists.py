@@ -44,8 +44,7 @@ def placing(form: Form) -> Handler:
         command, names = new_list(call, form)
         if feature_level_of(call.reads.state) < LEVEL:
             raise below_level(call, "An order list")
-        for _ in command.orders:
-            call.order_counts.add(command.account)
+        call.limits.count_orders(command.account, len(command.orders))
         if await _fault_of(call, command, instrument) is not None:
             await catch_up(call)  # This node may have been behind.
             if (fault := await _fault_of(call, command, instrument)) is not None:

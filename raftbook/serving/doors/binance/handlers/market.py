@@ -27,7 +27,6 @@ from raftbook.serving.doors.binance.common.errors import (
     OTHER_STATUS,
     BinanceError,
 )
-from raftbook.serving.doors.binance.common.rate_limits import all_limits
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
 from raftbook.serving.server.formats.slices import Items
@@ -83,7 +82,7 @@ async def exchange_info(call: Call) -> Json:
     return {
         "timezone": "UTC",
         "serverTime": call.reads.log_time_now // MILLISECOND_NS,
-        "rateLimits": all_limits(call.caller),
+        "rateLimits": call.limits.listed(call.caller),
         "exchangeFilters": [],
         "symbols": Items(listed, write),
     }

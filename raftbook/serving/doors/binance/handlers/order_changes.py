@@ -112,7 +112,7 @@ async def cancel_replace(call: Call) -> Json:
     check_order(state, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
     namesake = remembered_order(state, command.client_order_id, command.account)
     _check_name(call, namesake, named_order(call, order_id, client_order_id))
-    call.order_counts.add(command.account)
+    call.limits.count_orders(command.account, 1)
     may_fail = values["cancelReplaceMode"] == "ALLOW_FAILURE"
     try:
         cancellation = cancellation_of(call, state, order_id, client_order_id, values["cancelNewClientOrderId"])

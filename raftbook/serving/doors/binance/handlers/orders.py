@@ -111,7 +111,7 @@ Submission = Placement | Cancellation
 def read_order(call: Call, state: State) -> Placement:
     instrument = call.instrument_in(state)
     command = new_order(call, state)
-    call.order_counts.add(command.account)
+    call.limits.count_orders(command.account, 1)
     return Placement(call, command, instrument, call.is_strict)
 
 
