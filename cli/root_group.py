@@ -113,7 +113,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "log": Place("cli.commands.log", is_group=True),
     },
     "See it work": {
-        "sandbox": Place("cli.commands.sandbox"),
+        **dict.fromkeys(("sandbox", "sandbox run"), Place("cli.commands.sandbox")),
         "traders": Place("cli.commands.traders"),
         "demo": Place("cli.demo.command"),
         "bench": Place("cli.commands.bench"),
@@ -193,6 +193,8 @@ class RootGroup(Group):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Loads the command that `args` begin with. Returns its name, the command, and the other arguments."""
+        if " ".join(args[:2]) in PLACES:  # `sandbox` is a command, and so is `sandbox run`.
+            args = [" ".join(args[:2]), *args[2:]]
         if args[0] not in PLACES:
             groups = [name for name, (_, place) in PLACES.items() if place.is_group]
             meant = [f"`raftbook {group} {args[0]}`" for group in groups if args[0] in self._load(group).commands]

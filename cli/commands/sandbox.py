@@ -1,10 +1,11 @@
-"""The command `raftbook sandbox`."""
+"""The commands `raftbook sandbox` and `raftbook sandbox run`."""
 
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import typer
 
@@ -19,28 +20,53 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
+_NOT_EXECUTABLE: Final = 126
+_NOT_FOUND: Final = 127
+"""The exit codes of a shell."""
+
+
+class Market(NamedTuple):
+    """The options of both commands."""
+
+    seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0)
+    still: bool = options.flag("--still", "Nothing moves and nobody trades, unless you ask for it.")
+    nodes: int = options.number("--nodes", "How many nodes. Default: 1.", default=1)
+    config: str | None = options.text(
+        "--config", "FILE", "Take the assets, instruments, deposits and limits of this configuration."
+    )
+    exchange_info: str | None = options.text(
+        "--exchange-info", "FILE", "Take the symbols and their rules from a saved exchangeInfo of Binance."
+    )
+    symbols: str | None = options.text("--symbols", "A,B", "Only these symbols.")
+    prices: list[str] | None = options.text(
+        "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
+    )
+    speed: float = options.duration(
+        "--speed", "How many seconds of the market pass in one. Default: 1.", metavar="N", default=1.0
+    )
+
+    def asked(self, port: int, limits: Any) -> Options:
+        wanted = () if self.symbols is None else tuple(self.symbols.split(","))
+        files = self.config, self.exchange_info
+        return Options(
+            port, self.seed, self.still, self.nodes, *files, wanted, tuple(self.prices or ()), self.speed, limits
+        )
+
+
+def _limits(default: str) -> Any:
+    explanation = f"Whether Binance's limits on requests, orders and connections are enforced. Default: {default}."
+    return options.choice("--limits", ["none", "binance"], explanation, default=default)
+
 
 @app.command()
+@options.grouped
 def sandbox(
+    *,
+    market: Market,
     port: int = options.number(
         "--port", "The port of the first node. 0 takes free ones. Default: 8101.", least=0, default=8101
     ),
-    seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0),
-    still: bool = options.flag("--still", "Nothing moves and nobody trades, unless you ask for it."),
-    nodes: int = options.number("--nodes", "How many nodes. Default: 1.", default=1),
-    config: str | None = options.text(
-        "--config", "FILE", "Take the assets, instruments, deposits and limits of this configuration."
-    ),
-    exchange_info: str | None = options.text(
-        "--exchange-info", "FILE", "Take the symbols and their rules from a saved exchangeInfo of Binance."
-    ),
-    symbols: str | None = options.text("--symbols", "A,B", "Only these symbols."),
-    prices: list[str] | None = options.text(
-        "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
-    ),
-    speed: float = options.duration(
-        "--speed", "How many seconds of the market pass in one. Default: 1.", metavar="N", default=1.0
-    ),
+    limits: str = _limits("none"),
     output: options.Output = None,
 ) -> None:
     """Runs a market that lives, for testing trading programs: with prices, candles, traders and play money.
@@ -50,9 +76,44 @@ def sandbox(
     """
     from raftbook.trials.processes.local_cluster import run_until_ended
 
-    wanted = () if symbols is None else tuple(symbols.split(","))
-    asked = Options(port, seed, still, nodes, config, exchange_info, wanted, tuple(prices or ()), speed)
-    run_until_ended(_run(asked, output))
+    run_until_ended(_run(market.asked(port, limits), output))
+
+
+@app.command("sandbox run", context_settings={"allow_interspersed_args": False})
+@options.grouped
+def run(
+    *,
+    market: Market,
+    command: list[str] = typer.Argument(metavar="COMMAND...", help="The program and its arguments, after `--`."),
+    port: int = options.number("--port", "The port of the first node. Default: a free one.", least=0, default=0),
+    limits: str = _limits("binance"),
+) -> None:
+    """Runs a program for Binance against a new sandbox, unchanged, and exits with the program's code.
+
+    Binance's host names lead to the sandbox. The program reaches nothing else, so it cannot trade at the real Binance,
+    even with a real key. This needs Linux.
+    """
+    from raftbook.sandbox.enclosure import namespace
+    from raftbook.sandbox.enclosure.command import enclosed, run_command
+    from raftbook.sandbox.handle import Sandbox
+
+    namespace.check_system()
+    if shutil.which(command[0]) is None:
+        tell(f"{command[0]} is no program that can be run; check its name, and PATH")
+        raise typer.Exit(_NOT_FOUND)
+    with Sandbox(**market.asked(port, limits)._asdict()) as opened, enclosed(opened) as environment:
+        for note in opened.notes:
+            tell(note)
+        tell(f"the sandbox is open, with seed {opened.seed}; its trading page is {opened.url}/")
+        try:
+            code = run_command(command, environment)
+        except OSError as error:
+            tell(f"cannot run {command[0]}: {error.strerror}")
+            raise typer.Exit(_NOT_EXECUTABLE) from error
+        if unknown := opened.unknown_requests():
+            rows = [f"{count:6,} times {request}" for request, count in unknown.items()]
+            tell("\n".join(["the sandbox did not know these requests:", *rows]))
+    raise typer.Exit(code)
 
 
 async def _run(asked: Options, output: OutputFormat | None) -> None:

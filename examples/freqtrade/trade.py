@@ -1,52 +1,50 @@
-"""freqtrade trades its own SampleStrategy, unchanged and without `dry_run`. The command `freqtrade` must be on PATH.
+"""freqtrade trades its own SampleStrategy, with its default settings for Binance and without `dry_run`.
+
+    raftbook sandbox run --seed 3295 --symbols BTCUSDT --still -- python trade.py
 
 With this seed, the candles end with the signal on which the strategy buys. Then we raise the price by 5 %, and the
-strategy takes its profit. Meanwhile, http://127.0.0.1:8101/ shows the market.
+strategy takes its profit. The command `freqtrade` must be on PATH.
 """
 
+import os
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from raftbook.sandbox import Sandbox
+import httpx
 
-SEED = 3295
+import raftbook
+
+URL = os.environ.get("RAFTBOOK_SANDBOX") or sys.exit(f"This needs `raftbook sandbox run`:\n\n{__doc__}")
+CONFIG = Path(__file__).resolve().with_name("config.json")
+COMMAND = ["freqtrade", "trade", f"--config={CONFIG}", "--strategy=SampleStrategy", "--db-url=sqlite://"]
 CANDLE_S = 300
-CONFIGS = [f"--config={Path(__file__).resolve().with_name(name)}" for name in ("config.json", "sandbox.json")]
-COMMAND = ["freqtrade", "trade", *CONFIGS, "--strategy=SampleStrategy", "--db-url=sqlite://"]
+NO_SIGNAL = 75
 
+with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
+    # The sandbox has traded nothing since its start, so its last trade is in the candle after the signal.
+    candle = httpx.get(f"{URL}/api/v3/trades?symbol=BTCUSDT&limit=1").json()[0]["time"] // 1000 // CANDLE_S
+    subprocess.run(["freqtrade", "create-userdir", "--userdir=user_data"], cwd=folder, check=True)
+    bot = subprocess.Popen(COMMAND, cwd=folder)
 
-def trade(folder: str) -> bool:
-    """Returns False if the next candle began before freqtrade saw the signal."""
-    candle = time.time() // CANDLE_S
-    with Sandbox(port=8101, seed=SEED, symbols="BTCUSDT") as sandbox:
-        client = sandbox.client()
-        bot = subprocess.Popen(COMMAND, cwd=folder)
+    def has_traded(side: str) -> bool:
+        time.sleep(0.2)
+        if bot.poll() is not None:
+            sys.exit("freqtrade has ended; its log says why")
+        return any(fill["side"] == side for fill in client.fills(account="freqtrade"))
 
-        def has_traded(side: str) -> bool:
-            time.sleep(0.2)
-            if bot.poll() is not None:
-                sys.exit("freqtrade has ended; its log says why")
-            return any(fill["side"] == side for fill in client.fills(account="freqtrade"))
-
-        try:
-            while not has_traded("buy"):
-                if time.time() // CANDLE_S != candle:
-                    return False
-            sandbox.set_price("BTCUSDT", 63_000)
-            while not has_traded("sell"):
-                pass
-        finally:
-            bot.terminate()
-            bot.wait()
-        for fill in client.fills(account="freqtrade"):
-            print(fill["side"], fill["quantity"], "BTC at", fill["price"])
-        return True
-
-
-with tempfile.TemporaryDirectory() as temporary:
-    subprocess.run(["freqtrade", "create-userdir", "--userdir=user_data"], cwd=temporary, check=True)
-    if not (trade(temporary) or trade(temporary)):
-        sys.exit("The strategy did not buy: the candles of this seed do not end with its signal.")
+    try:
+        while not has_traded("buy"):
+            if time.time() // CANDLE_S != candle:
+                print("The next candle began before freqtrade saw the signal. Run it again.", file=sys.stderr)
+                sys.exit(NO_SIGNAL)
+        httpx.post(f"{URL}/sandbox/price", json={"symbol": "BTCUSDT", "price": "63000"}).raise_for_status()
+        while not has_traded("sell"):
+            pass
+    finally:
+        bot.terminate()
+        bot.wait()
+    for fill in client.fills(account="freqtrade"):
+        print(fill["side"], fill["quantity"], "BTC at", fill["price"])

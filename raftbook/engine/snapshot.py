@@ -276,10 +276,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         waiting += _restore_book(state, read_orders, book, own_fees.get(book.instrument.symbol, {}))
     _restore_unpaid(state, row.books)
     for account_name, rows in row.closed_orders:
-        try:
-            _restore_closed(state, account_name, _each(rows, use_up), trust_closed)
-        except LookupError as error:
-            raise ValueError("snapshot: a closed order is cut off, or belongs to an unknown instrument") from error
+        _restore_closed(state, account_name, _each(rows, use_up), trust_closed)
     _register(registry, waiting)
     for item in row.refused_orders:
         is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
@@ -519,9 +516,12 @@ def _restore_closed(state: State, account: str, items: Iterator[object], trust_c
             closed = item
         else:
             closed = _read_closed(state, account, item)
-        registry.closed.restore(closed, registry.accounts)
-        _, symbol, bought = _what_was_bought(cursor, closed)
-        state.books[symbol].listing.closed_net_quantity += bought
+        try:
+            registry.closed.restore(closed, registry.accounts)
+            _, symbol, bought = _what_was_bought(cursor, closed)
+            state.books[symbol].listing.closed_net_quantity += bought
+        except LookupError as error:
+            raise ValueError("snapshot: a closed order is cut off, or belongs to an unknown instrument") from error
 
 
 def _read_closed(state: State, account: str, item: object) -> bytes:

@@ -13,6 +13,8 @@ result is a snapshot and a history for each node. A reset opens a new copy of th
     options.py        what a user can ask for
     market/           what is traded, the prices, the traders and the past
     faults.py         which request goes wrong
+    weights.py        what each request weighs at Binance
+    hosts.py          Binance's host names
     plan.py           reads and checks the options
     beginning.py      the folders from which the nodes start, also after a reset
     link.py           the calls between the director and a node
@@ -22,6 +24,7 @@ result is a snapshot and a history for each node. A reset opens a new copy of th
     guests.py         the traders as clients of any cluster
     handle.py         `Sandbox`: starts and steers one from Python
     pytest_plugin.py  the fixture
+    enclosure/        `raftbook sandbox run`: a command in a network that has only the sandbox
     memory/           `raftbook.in_memory`: client, door and desk in the caller's thread, without network and log
 """
 

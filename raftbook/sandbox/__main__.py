@@ -20,7 +20,8 @@ def _tell(document: object) -> None:
 
 async def _serve(options: Options) -> None:
     async with running(options) as director:
-        _tell(director.announcement())
+        notes = [note for recording in director.plan.recordings.values() for note in recording.notes]
+        _tell({**director.announcement(), "notes": notes})
         ended = asyncio.Event()
         asyncio.get_running_loop().add_reader(sys.stdin, ended.set)
         await ended.wait()

@@ -7,6 +7,7 @@ import contextlib
 import math
 import tempfile
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Mapping
 from decimal import Decimal
 from pathlib import Path
@@ -19,7 +20,7 @@ from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, ProblemError, RaftbookError
 from raftbook.sandbox.beginning import write_beginning
 from raftbook.sandbox.cluster import Nodes
-from raftbook.sandbox.faults import Fault, Faults, Visitor
+from raftbook.sandbox.faults import OF_STREAMS, Fault, Faults, Visitor
 from raftbook.sandbox.market.markets import Markets
 from raftbook.sandbox.market.prices import Playback, Prices, checked_price
 from raftbook.sandbox.options import Options
@@ -50,7 +51,7 @@ async def running(
             plan = plan_of(options, Path(folder), markets)
         try:
             async with asyncio.TaskGroup() as tasks:
-                director = Director(plan, Path(folder), tasks, commands_per_s)
+                director = Director(plan, Path(folder), tasks, commands_per_s, has_limits=options.limits == "binance")
                 try:
                     await director.start()
                     yield director
@@ -61,12 +62,15 @@ async def running(
 
 
 class Director:
-    def __init__(self, plan: Plan, folder: Path, tasks: asyncio.TaskGroup, commands_per_s: float) -> None:
+    def __init__(
+        self, plan: Plan, folder: Path, tasks: asyncio.TaskGroup, commands_per_s: float, *, has_limits: bool
+    ) -> None:
         self.urls = {node.id: plan.config.url(node.id) for node in plan.config.nodes}
         self.plan = plan
         self._beginning = folder / "beginning"
         self._tasks = tasks
         self._commands_per_s = commands_per_s
+        self._has_limits = has_limits
         self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS})
         self._turn = asyncio.Lock()
         """Held to trade, to reset, to kill a node and to add a fault, so that these never overlap."""
@@ -97,7 +101,8 @@ class Director:
     async def _open(self, *node_ids: str, beginning: Path | None) -> None:
         plan, source = self.plan, beginning and str(beginning)
         await self._nodes.call(node_ids, "expect_faults", bool(self._faults.waiting(time.monotonic())))
-        await self._nodes.call(node_ids, "open", dumps(plan.config), plan.values, plan.seed, self._resets, source)
+        settings = dumps(plan.config), plan.values, plan.seed, self._has_limits
+        await self._nodes.call(node_ids, "open", *settings, self._resets, source)
         self._nodes.serving.update(node_ids)
 
     def stop(self) -> None:
@@ -118,6 +123,7 @@ class Director:
             "faults": self._faults.waiting(time.monotonic()),
             "orders": reports[0][0] if reports else [],
             "refusals": [refusal for _, refusals in reports for refusal in refusals],
+            "unknown_requests": sum(map(Counter, await self._nodes.call_all("unknown_requests")), Counter[str]()),
         }
 
     # The market.
@@ -204,6 +210,10 @@ class Director:
         async with self._turn:
             if fault.kind == "disconnect":
                 await self._nodes.call_all("disconnect", fault.path or "")
+            elif fault.kind in OF_STREAMS:
+                if not any(await self._nodes.call_all("disturb_streams", fault)):
+                    detail = "no WebSocket of Binance's API is open at this path; connect first, then start the fault"
+                    raise ProblemError(409, "no_stream", detail)
             else:
                 self._faults.add(fault, time.monotonic())
                 await self._nodes.call_all("expect_faults", True)
@@ -214,6 +224,7 @@ class Director:
 
     async def end_faults(self) -> dict[str, object]:
         self._faults = Faults()
+        await self._nodes.call_all("calm_streams")
         await self._bring_back()
         return {"faults": []}
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from decimal import Decimal
 from http.client import HTTPConnection, HTTPException
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
@@ -45,6 +45,7 @@ class Sandbox:
         symbols: str | Iterable[str] = (),
         prices: File | Iterable[File] | Mapping[str, File] = (),
         speed: float = 1.0,
+        limits: Literal["none", "binance"] = "none",
     ) -> None:
         if isinstance(prices, Mapping):
             prices = [f"{symbol}={os.fspath(file)}" for symbol, file in prices.items()]
@@ -59,6 +60,7 @@ class Sandbox:
             tuple(symbols.split(",") if isinstance(symbols, str) else symbols),
             files,
             speed,
+            limits,
         )
         self._process: subprocess.Popen[bytes] | None = None
         self._clients = contextlib.ExitStack()
@@ -135,6 +137,11 @@ class Sandbox:
     def seed(self) -> int:
         return int(self._announced("seed"))
 
+    @property
+    def notes(self) -> list[str]:
+        """What was odd in the files of `prices`."""
+        return list(self._announced("notes"))
+
     def client(self, **settings: Any) -> SyncClient:
         """Raftbook's own client. `settings` are those of `raftbook.connect`."""
         from raftbook.client import connect  # noqa: PLC0415 (many tests need only ccxt)
@@ -162,7 +169,7 @@ class Sandbox:
         self._ask("POST", "/price", move, wait_s=over_s or 0)
 
     def fail(self, kind: str, **options: object) -> dict[str, Any]:
-        """Makes the next requests go wrong. The `options` are `path`, `count` and `seconds`.
+        """Makes the next requests go wrong. The `options` are `path`, `count`, `seconds` and `code`.
 
         Returns the fault. That of `kill_leader` names the node that was `killed`.
         """
@@ -175,6 +182,10 @@ class Sandbox:
     def reset(self) -> None:
         """Makes everything as it was at the start."""
         self._ask("POST", "/reset")
+
+    def unknown_requests(self) -> dict[str, int]:
+        """The requests to Binance's API that the sandbox did not know, each with how often it came."""
+        return dict(self._ask("GET", "")["unknown_requests"])
 
     def report(self) -> str:
         """The last orders and refusals of all accounts but the traders, and the faults that no request has met."""

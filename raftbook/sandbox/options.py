@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 
 class Options(NamedTuple):
@@ -17,6 +17,7 @@ class Options(NamedTuple):
     symbols: tuple[str, ...] = ()
     prices: tuple[str, ...] = ()
     speed: float = 1.0
+    limits: Literal["none", "binance"] = "none"
 
 
 def ccxt_addresses(url: str) -> dict[str, object]:

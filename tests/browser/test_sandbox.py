@@ -116,3 +116,8 @@ async def test_faults_are_started_and_ended_on_a_phone_where_no_tab_wraps(
         await page.click("#end-faults")
         await expect(waiting).to_have_text("No faults are waiting")
         assert (await http.get(f"{sandbox.url}/api/v3/time")).status_code == 200
+        await form.locator("[name=kind]").select_option("error")
+        await form.locator("[name=count]").fill("1")
+        await form.get_by_text("Start").click()
+        await expect(waiting).to_have_text("Waiting: 1 \u00d7 error -2015 at /time")
+        assert (await http.get(f"{sandbox.url}/api/v3/time")).json()["code"] == -2015

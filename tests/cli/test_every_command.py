@@ -89,6 +89,7 @@ ELSEWHERE = {
     "simulate": "tests/cli/test_simulate.py, whose runs take a while",
     "demo": "tests/cli/test_demo.py, with nodes of its own",
     "sandbox": "tests/sandbox/running, with nodes of its own",
+    "sandbox run": "tests/sandbox/running/test_run.py, in a process of its own",
     "traders": "tests/sandbox/test_guests.py, since it runs until it is stopped",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "receipt fill": "tests/cli/test_receipts.py, with a trade",

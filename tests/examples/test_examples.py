@@ -63,8 +63,12 @@ def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):
 def test_freqtrade_buys_and_sells_by_its_sample_strategy(tmp_path):
     """If the strategy does not buy any more, find_seed.py finds another seed."""
     need(CLIENT["freqtrade"])
-    script = shlex.join(["python", str(EXAMPLES / "freqtrade" / "trade.py")])
-    output = run(script, tmp_path, CLIENT["freqtrade"].python.parent)
+    program = EXAMPLES / "freqtrade" / "trade.py"
+    shown = re.search(r"^ +(raftbook sandbox run .*) trade.py$", program.read_text(), re.MULTILINE)[1]
+    command = f"{shown} {shlex.quote(str(program))} 2>&1"
+    # Once more if a candle has ended meanwhile.
+    output = run(f"{command} || {{ [ $? = 75 ] && {command}; }}", tmp_path, CLIENT["freqtrade"].python.parent)
+    assert "did not know these requests" not in output
     prices = {side: float(price) for side, price in re.findall(r"^(buy|sell) \S+ BTC at (\S+)$", output, re.MULTILINE)}
     assert prices == pytest.approx({"buy": 60_000, "sell": 63_000}, abs=50)
 
@@ -80,6 +84,11 @@ def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path):
     output = run("; ".join([start, *programs]), tmp_path)
     bought = map(Decimal, re.findall(r"bought ([\d.]+) at \d{5}", output))  # One program prints each of its fills.
     assert sum(bought) == len(programs) * Decimal("0.001"), output
+
+
+def test_each_fault_breaks_the_naive_bot_and_not_the_careful_one(tmp_path):
+    project = shutil.copytree(EXAMPLES / "faults", tmp_path / "faults")
+    assert " 5 passed, 5 xfailed" in run("pytest -p no:schemathesis", project)
 
 
 def test_the_notebook_trades_and_draws(tmp_path):

@@ -5,37 +5,43 @@ from __future__ import annotations
 import asyncio
 import time
 import weakref
+from collections import Counter
 from functools import partial
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
+from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.sandbox.faults import Fault, Visitor
+from raftbook.sandbox.hosts import DERIVATIVE_HOSTS, HOSTS, SPOT_HOSTS
 from raftbook.sandbox.link import Link
-from raftbook.sandbox.nodes import steering
-from raftbook.sandbox.nodes.accounts import KEY_HEADER, OpeningConversation, accounts_of_request, open_accounts
+from raftbook.sandbox.nodes import steering, wallet
+from raftbook.sandbox.nodes.accounts import KEY_HEADER, accounts_of_request, open_accounts
+from raftbook.sandbox.nodes.answers import REFUSING, error_for, in_words_of_binance, lagging, problem_for
+from raftbook.sandbox.nodes.conversation import FaultySocket, SandboxConversation, Setting
+from raftbook.sandbox.nodes.limits import BinanceLimits
 from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
 from raftbook.serving.doors.binance import door as binance
-from raftbook.serving.doors.binance.common.errors import BinanceError, fault_of
+from raftbook.serving.doors.binance import ws_api
+from raftbook.serving.doors.binance.common.errors import UNSUPPORTED, BinanceError
 from raftbook.serving.doors.binance.http_api import refusal
 from raftbook.serving.server.conversation import GOING_AWAY, Begin, Conversation, Socket, is_handshake
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import problem_of, problem_response
 
+_HOST: Final = "raftbook.host_of_binance"
+"""The key in the scope of a request that was sent to one of Binance's hosts."""
 _RESETS_HEADER: Final = b"raftbook-sandbox"
-_RETRY_AFTER_S: Final = 1.0
 _RECONNECT_S: Final = 10.0
 """For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
-_REFUSALS: Final = {
-    "unavailable": (503, "not_caught_up", "the sandbox is unavailable on request; nothing was taken"),
-    "lost_answer": (504, "outcome_unknown", "the sandbox has lost this answer on request"),
-    "rate_limit": (429, "rate_limited", "the sandbox has a rate limit on request; nothing was taken"),
-    "ban": (418, "rate_limited", "the sandbox bans this address on request; nothing was taken"),
-}
-"""The status, code and detail that the program gets."""
 _MOST_TOLD_BYTES: Final = 300
+_MOST_UNKNOWN: Final = 100
+_DERIVATIVE_PATHS: Final = ("/fapi/", "/dapi/", "/sapi/v1/margin/", "/sapi/v1/futures/")
+_ONLY_SPOT: Final = UNSUPPORTED._replace(msg="The sandbox trades spot only; it has no futures, options or margin.")
+_WALLET_PATHS: Final = {request.path for request in wallet.REQUESTS}
 
 
 class Layer:
@@ -44,18 +50,21 @@ class Layer:
     def __init__(self, director: Link) -> None:
         self.has_faults = False
         """If true, the director is asked whether a request meets a fault."""
+        self.unknown_requests: Counter[str] = Counter()
+        """How often each was asked for. A reset keeps them."""
         self._director = director
         self._is_open = asyncio.Event()
         self._requests: set[asyncio.Task[object]] = set()
-        self._sockets: weakref.WeakKeyDictionary[Socket, str] = weakref.WeakKeyDictionary()
-        """The path of each."""
+        self._sockets: weakref.WeakKeyDictionary[FaultySocket, Scope] = weakref.WeakKeyDictionary()
+        """The handshake of each."""
         self._app: ASGIApp
         self._service: SandboxService
+        self._limits: BinanceLimits
         self._resets = 0
         self._resumes_at = 0.0
 
-    def open(self, app: ASGIApp, service: SandboxService, resets: int) -> None:
-        self._app, self._service, self._resets = app, service, resets
+    def open(self, app: ASGIApp, service: SandboxService, limits: BinanceLimits, resets: int) -> None:
+        self._app, self._service, self._limits, self._resets = app, service, limits, resets
         self._is_open.set()
 
     def close(self) -> None:
@@ -69,14 +78,38 @@ class Layer:
 
     def disconnect(self, path: str) -> None:
         """Ends the WebSockets whose path ends with `path`."""
-        for socket, own_path in [*self._sockets.items()]:
-            if own_path.endswith(path):
+        for socket, scope in [*self._sockets.items()]:
+            if scope["path"].endswith(path):
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")
+
+    def disturb_streams(self, fault: Fault) -> int:
+        """Starts `silence` or `lost_events` on the open WebSockets of Binance's API. Returns their number."""
+        sockets = [
+            socket
+            for socket, scope in self._sockets.items()
+            if socket.is_open and _is_for_binance(scope) and scope["path"].endswith(fault.path or "")
+        ]
+        for socket in sockets:
+            if fault.kind == "silence":
+                socket.silent_until = time.monotonic() + (fault.seconds or 0)
+            else:
+                socket.events_to_lose += fault.count or 1
+        return len(sockets)
+
+    def calm_streams(self) -> None:
+        for socket in self._sockets:
+            socket.silent_until, socket.events_to_lose = 0.0, 0
+
+    def note_unknown(self, request: str) -> None:
+        request = request[:_MOST_TOLD_BYTES].encode("unicode_escape").decode()
+        if request in self.unknown_requests or len(self.unknown_requests) < _MOST_UNKNOWN:
+            self.unknown_requests[request] += 1
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._is_open.wait()
         send = partial(self._send, scope, send)
-        if f"{scope['path']}/".startswith(f"{steering.PATH}/"):
+        _take_host_of_binance(scope)
+        if f"{scope['path']}/".startswith(f"{steering.PATH}/") and _HOST not in scope:
             await self._app(scope, receive, send)
             return
         request, ahead_ns = asyncio.current_task(), list[int]()
@@ -85,6 +118,8 @@ class Layer:
         clock_ahead_ns.set(ahead_ns)
         try:
             await self._serve(scope, receive, send, ahead_ns)
+        except BinanceError as error:
+            await refusal(error)(scope, receive, send)
         except RaftbookError as error:
             await _refusal(scope, problem_of(error))(scope, receive, send)
         except asyncio.CancelledError:
@@ -97,27 +132,53 @@ class Layer:
             self._requests.discard(request)
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, ahead_ns: list[int]) -> None:
-        fault = await self._fault_of(scope)
-        kind, seconds = (None, None) if fault is None else (fault.kind, fault.seconds)
-        if kind in ("rate_limit", "ban"):
-            raise ProblemError(*_REFUSALS[kind], retry_after_s=_RETRY_AFTER_S if seconds is None else seconds)
-        if kind == "unavailable" or (kind == "lost_answer" and is_handshake(scope)):
-            raise ProblemError(*_REFUSALS[kind])
+        _check_served(scope)
+        fault = await self._fault_of_request(scope)
+        kind, seconds = (None, 0.0) if fault is None else (fault.kind, fault.seconds or 0.0)
+        if fault is not None and (kind in REFUSING or (kind == "lost_answer" and is_handshake(scope))):
+            raise _error(scope, fault)
+        if is_handshake(scope) and _is_for_binance(scope):
+            self._limits.count_connection(is_for_requests=scope["path"] == ws_api.PATH)
         await open_accounts(self._service, accounts_of_request(scope))
-        if kind == "lost_answer":
+        if fault is not None and kind == "lost_answer":
             await self._app(scope, receive, _lose)
-            raise ProblemError(*_REFUSALS[kind])
+            raise _error(scope, fault)
         if kind == "clock":
-            ahead_ns.append(round((seconds or 0) * 1e9))
-        await self._app(scope, receive, partial(_delay, send, seconds or 0) if kind == "delay" else send)
+            ahead_ns.append(round(seconds * 1e9))
+        if kind == "lagging_reads":
+            await self._answer_lagging(scope, receive, send, seconds)
+        else:
+            await self._app(scope, receive, partial(_delay, send, seconds) if kind == "delay" else send)
 
-    async def _fault_of(self, scope: Scope) -> Fault | None:
+    async def _answer_lagging(self, scope: Scope, receive: Receive, send: Send, seconds: float) -> None:
+        messages: list[Message] = []
+
+        async def keep(message: Message) -> None:
+            messages.append(message)
+
+        await self._app(scope, receive, keep)
+        if not messages:
+            return
+        status, body = messages[0]["status"], b"".join(message.get("body", b"") for message in messages)
+        headers = {name.decode(): value.decode() for name, value in messages[0]["headers"] if name != b"content-length"}
+        try:
+            if status == HTTPStatus.OK and body:
+                body = msgspec.json.encode(lagging(msgspec.json.decode(body), time.time() - seconds))
+            response = Response(body, status, headers)
+        except BinanceError as error:
+            response = refusal(error, headers)
+        await response(scope, receive, send)
+
+    async def _fault_of_request(self, scope: Scope) -> Fault | None:
         """The trading page reads all the time, and would use up every fault."""
         is_read = scope["method"] in ("GET", "HEAD", "OPTIONS")
-        if not self.has_faults or (is_read and _is_of_browser(scope)):
+        if is_read and _is_of_browser(scope):
             return None
         is_signed = header_of(scope, KEY_HEADER) is not None
-        fault = await self._director.call("take_fault", Visitor(scope["path"], is_read, is_signed))
+        return await self._fault_of(Visitor(scope["path"], is_read, is_signed, _is_for_binance(scope)))
+
+    async def _fault_of(self, visitor: Visitor) -> Fault | None:
+        fault = await self._director.call("take_fault", visitor) if self.has_faults else None
         return None if fault is None else msgspec.convert(fault, Fault)
 
     async def _send(self, scope: Scope, send: Send, message: Message) -> None:
@@ -125,17 +186,54 @@ class Layer:
             scope["status"] = message["status"]
             message["headers"] = [*message["headers"], (_RESETS_HEADER, b"%d" % self._resets)]
             if "begin" in message:
-                message["begin"] = partial(self._begin, message["begin"], scope["path"])
+                message["begin"] = partial(self._begin, message["begin"], scope)
         elif scope["status"] >= 400 and not _is_of_browser(scope):
             told = message.get("body", b"")[:_MOST_TOLD_BYTES].decode(errors="replace")
+            if scope["status"] == UNSUPPORTED.status and _is_for_binance(scope) and "route" not in scope:
+                self.note_unknown(f"{scope['method']} {scope.get(_HOST, '')}{scope['path']}")
             key = header_of(scope, KEY_HEADER)
             sender = f" by {key}" if key else ""
             self._service.refusals.append(f"{scope['method']} {scope['path']}{sender}: {scope['status']} {told}")
         await send(message)
 
-    def _begin(self, begin: Begin, path: str, socket: Socket) -> Conversation:
-        self._sockets[socket] = path
-        return OpeningConversation(self._service, begin, socket, may_resume=time.monotonic() > self._resumes_at)
+    def _begin(self, begin: Begin, scope: Scope, socket: Socket) -> Conversation:
+        faulty, is_api = FaultySocket(socket), scope["path"] == ws_api.PATH
+        self._sockets[faulty] = {"path": scope["path"]}
+        setting = Setting(
+            self._service,
+            may_resume=time.monotonic() > self._resumes_at,
+            limits_messages=self._limits.is_enforced and _is_for_binance(scope) and not is_api,
+            has_faults=lambda: self.has_faults,
+            fault_of=self._fault_of if is_api else None,
+        )
+        return SandboxConversation(setting, begin, faulty)
+
+
+def _take_host_of_binance(scope: Scope) -> None:
+    """A node answers only to its own names, and to its own pages. Some clients send Binance as their origin."""
+    host = (header_of(scope, b"host") or "").lower().partition(":")[0]
+    if host in HOSTS:
+        others = [header for header in scope["headers"] if header[0] not in (b"host", b"origin", b"sec-fetch-site")]
+        scope[_HOST], scope["headers"] = host, [(b"host", b"127.0.0.1"), *others]
+
+
+def _check_served(scope: Scope) -> None:
+    """Raises BinanceError unless the host has this path. A stream of futures must not get the prices of spot."""
+    host, path = scope.get(_HOST), scope["path"]
+    if path in _WALLET_PATHS:
+        return
+    if host in DERIVATIVE_HOSTS or path.startswith(_DERIVATIVE_PATHS):
+        raise BinanceError(_ONLY_SPOT)
+    if host is not None and not (host in SPOT_HOSTS and f"{path}/".startswith(binance.PATHS)):
+        raise BinanceError(UNSUPPORTED)
+
+
+def _is_for_binance(scope: Scope) -> bool:
+    return _HOST in scope or f"{scope['path']}/".startswith(binance.PATHS)
+
+
+def _error(scope: Scope, fault: Fault) -> Exception:
+    return error_for(fault, time.time()) if _is_for_binance(scope) else problem_for(fault)
 
 
 def _is_of_browser(scope: Scope) -> bool:
@@ -144,9 +242,7 @@ def _is_of_browser(scope: Scope) -> bool:
 
 def _refusal(scope: Scope, problem: ProblemError) -> ASGIApp:
     """In the words of the request's door."""
-    if f"{scope['path']}/".startswith(binance.PATHS):
-        return refusal(BinanceError(fault_of(problem)._replace(status=problem.status)))
-    return problem_response(problem)
+    return refusal(in_words_of_binance(problem)) if _is_for_binance(scope) else problem_response(problem)
 
 
 async def _lose(_: Message) -> None:

@@ -8,9 +8,12 @@ import os
 import shutil
 import socket
 import sys
+import time
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
+
+import msgspec
 
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.cluster import Config
@@ -19,27 +22,44 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import NoQuorumError
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
+from raftbook.sandbox.faults import Fault
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
 from raftbook.sandbox.market.quoting import units_of
 from raftbook.sandbox.market.traders import TRADERS, Traders
+from raftbook.sandbox.nodes import wallet
 from raftbook.sandbox.nodes.layer import Layer
+from raftbook.sandbox.nodes.limits import BinanceLimits
 from raftbook.sandbox.nodes.service import WAIT_S, SandboxService
 from raftbook.sandbox.nodes.steering import steering_door
 from raftbook.security.logs import configure_logs
+from raftbook.serving.doors.binance.door import binance_door
 from raftbook.serving.doors.fix.door import FixDoor
 from raftbook.serving.process.node import halt_on_unhandled, transport_of
 from raftbook.serving.process.node_app import NodeApp, open_fix_door
 from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.serving.server.server import BoundedServer
 from raftbook.vocabulary.commands import Command
-from raftbook.vocabulary.events import OrderState
+from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument
 
 _POLL_S: Final = 0.002
 _READY_S: Final = 60.0
 _ORDERS_TOLD: Final = 20
-_CALLS: Final = ("open", "close", "live", "move", "catch_up", "status", "expect_faults", "disconnect", "report")
+_CALLS: Final = (
+    "open",
+    "close",
+    "live",
+    "move",
+    "catch_up",
+    "status",
+    "expect_faults",
+    "disconnect",
+    "disturb_streams",
+    "calm_streams",
+    "report",
+    "unknown_requests",
+)
 
 
 class Node:
@@ -50,11 +70,14 @@ class Node:
         self._server: BoundedServer | None = None
         self._opened = contextlib.AsyncExitStack()
         self._fix_door: FixDoor | None = None
+        self._trades_told_until = 0
         self._config: Config
         self._service: SandboxService
         self._traders: Traders
 
-    async def open(self, configuration: str, values: Values, seed: int, resets: int, beginning: str | None) -> None:
+    async def open(
+        self, configuration: str, values: Values, seed: int, has_limits: bool, resets: int, beginning: str | None
+    ) -> None:
         """Starts from a copy of its folder in `beginning`, or else from its own. Returns when it answers."""
         node_id = self._node_id
         self._config = config = parse_config(configuration, file="sandbox", environ={})
@@ -70,12 +93,17 @@ class Node:
         self._opened.push_async_callback(transport.stop)
         service.attach(transport)
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
-        app = NodeApp(service, server.figures, [steering_door(self._director, node_id)])
+        self._trades_told_until = service.state.index
+        limits = BinanceLimits(
+            is_enforced=has_limits, clock=time.time, new_trades=self._new_trades, note_unknown=self._layer.note_unknown
+        )
+        binance = partial(binance_door, limits=limits, more_requests=wallet.REQUESTS)
+        app = NodeApp(service, server.figures, [steering_door(self._director, node_id)], binance)
         await transport.start()
         service.start()
         self._opened.push_async_callback(service.stop)
         await self._wait_until_ready()
-        self._layer.open(app, service, resets)
+        self._layer.open(app, service, limits, resets)
         self._fix_door = open_fix_door(app, server, node_id)
         if not server.started:
             server.server_state.run(server.serve([ListenAddress.for_clients(node_id, node.api).bind()]))
@@ -87,6 +115,12 @@ class Node:
             if self._service.clock() > deadline:
                 raise NoQuorumError(f"{self._node_id} has found no leader in {_READY_S:g} s")
             await asyncio.sleep(_POLL_S)
+
+    def _new_trades(self) -> list[Trade]:
+        """Those since the last call. After a very long pause, the feed has forgotten them."""
+        entries = self._service.feed.entries_after(self._trades_told_until) or []
+        self._trades_told_until = self._service.state.index
+        return [event for entry in entries for event in entry.events if isinstance(event, Trade)]
 
     async def close(self) -> None:
         self._layer.close()
@@ -142,6 +176,15 @@ class Node:
         self._layer.disconnect(path)
         if self._fix_door is not None and not path:
             self._fix_door.disconnect("the sandbox closes this connection on request")
+
+    async def disturb_streams(self, fault: Mapping[str, object]) -> int:
+        return self._layer.disturb_streams(msgspec.convert(fault, Fault))
+
+    async def calm_streams(self) -> None:
+        self._layer.calm_streams()
+
+    async def unknown_requests(self) -> dict[str, int]:
+        return dict(self._layer.unknown_requests)
 
     async def report(self) -> tuple[list[str], list[str]]:
         """The latest orders of users, and this node's latest refusals."""

@@ -21,7 +21,6 @@ from raftbook.serving.server.origins import AllowedOrigins
 from raftbook.serving.server.server import BoundedServer
 
 if TYPE_CHECKING:
-    from raftbook.serving.doors.binance.common.rate_limits import RateLimits
     from raftbook.serving.doors.fix.door import FixDoor
 
 
@@ -33,7 +32,7 @@ class NodeApp(Entrance):
         service: Node,
         server: Callable[[], ServerFigures] = ServerFigures,
         more_doors: Iterable[Door] = (),
-        binance_limits: RateLimits | None = None,
+        new_binance_door: Callable[[NodeDesk], Door] | None = None,
     ) -> None:
         config, counts = service.config, RequestCounts()
         self.desk = desk = NodeDesk(service)
@@ -41,7 +40,7 @@ class NodeApp(Entrance):
         if config.binance.enabled:
             from raftbook.serving.doors.binance.door import binance_door  # noqa: PLC0415 (a node without it starts sooner)
 
-            doors.append(binance_door(desk, binance_limits))
+            doors.append((new_binance_door or binance_door)(desk))
         self.fix_figures = FixFigures()
         doors.append(
             door_of_node(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
@@ -11,6 +12,7 @@ from starlette.types import Receive, Scope, Send
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.binance import streams, ws_api
 from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.calls import Request
 from raftbook.serving.doors.binance.common.errors import BinanceError
 from raftbook.serving.doors.binance.common.rate_limits import NodeLimits, RateLimits
 from raftbook.serving.doors.binance.http_api import HttpApi, refusal
@@ -21,9 +23,10 @@ from raftbook.serving.server.entrance import Door
 PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 
 
-def binance_door(desk: NodeDesk, limits: RateLimits | None = None) -> Door:
+def binance_door(desk: NodeDesk, limits: RateLimits | None = None, more_requests: Iterable[Request] = ()) -> Door:
+    """A sandbox has other `limits` than a node, and more requests."""
     backend = Backend(desk, limits or NodeLimits(desk.clock))
-    http_api, market_streams = HttpApi(backend), streams.Streams(backend)
+    http_api, market_streams = HttpApi(backend, more_requests), streams.Streams(backend)
 
     def answer_handshake(scope: Scope) -> Response:
         try:

@@ -7,6 +7,7 @@ name one without a body, so the type is not read.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from typing import Final
 from urllib.parse import unquote_plus
 
@@ -17,6 +18,7 @@ from starlette.types import Receive, Scope, Send
 
 from raftbook.formats.json import dumps
 from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.calls import Request
 from raftbook.serving.doors.binance.common.errors import NO_SBE, REPEATED, UNSUPPORTED, BinanceError, fault_of
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds, wants_microseconds
 from raftbook.serving.doors.binance.handlers.requests import REQUESTS
@@ -33,9 +35,9 @@ _TIME_UNIT: Final = b"x-mbx-time-unit"
 
 
 class HttpApi:
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, more_requests: Iterable[Request]) -> None:
         self._backend = backend
-        self._requests = {(request.method, request.path): request for request in REQUESTS}
+        self._requests = {(request.method, request.path): request for request in (*REQUESTS, *more_requests)}
         self.routes = {
             place: Route(request.path, request.handle, methods=[request.method])
             for place, request in self._requests.items()
@@ -64,7 +66,7 @@ class HttpApi:
         place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:
-            self._backend.limits.count_request(caller_of(scope), scope["path"], {})
+            self._backend.limits.count_request(caller_of(scope), "", {})
             raise BinanceError(UNSUPPORTED)
         scope["route"] = self.routes[place]
         accepted = list_header_of(scope, b"accept")
@@ -76,7 +78,7 @@ class HttpApi:
         query = scope["query_string"]
         given = fields_of(body) | fields_of(query)
         caller, signer = caller_of(scope), None
-        self._backend.limits.count_request(caller, request.name or request.path, given)
+        self._backend.limits.count_request(caller, request.name, given)
         if request.role is not None:
             key = header_of(scope, _KEY) or ""
             signed = signed_part(query) + signed_part(body)

@@ -49,7 +49,8 @@ _QUOTE: Final = ord('"')
 class _Order:
     """What an order or a cancel keeps of its message for the answer."""
 
-    def __init__(self, message_id: object, shows_limits: bool | None, submission: Submission) -> None:
+    def __init__(self, name: str, message_id: object, shows_limits: bool | None, submission: Submission) -> None:
+        self.name = name
         self.message_id = message_id
         self.shows_limits = shows_limits
         self.submission = submission
@@ -123,7 +124,7 @@ class OpenRequests:
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
-        request = Request(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
+        request = Request(submission.command, TIMEOUT_S, _Order(known.name, message_id, shows_limits, submission))
         request.caller = caller
         self._orders.append(request)
         self._order_count += 1
@@ -183,6 +184,7 @@ class OpenRequests:
         if not execution.accepted:
             self._say_fault(order.message_id, refusal_in(execution), order.shows_limits)
             return
+        self._backend.limits.count_success(order.name)
         result = order.submission.answer(execution)
         if result is None:
             self._run(self._answer_from_history(order, execution))

@@ -37,4 +37,5 @@ class Backend:
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await request.handle(call)
+        self.limits.count_success(request.name)
         return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)

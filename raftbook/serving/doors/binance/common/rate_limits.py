@@ -16,7 +16,10 @@ class RateLimits(Protocol):
     """Those of a node, or Binance's own in a sandbox. The methods that count may raise BinanceError."""
 
     def count_request(self, caller: Caller, name: str, given: Mapping[str, str], /) -> None:
-        """`name` is that on /ws-api, or else the path. `given` are the parameters, not checked yet."""
+        """`name` is that on /ws-api, or empty. `given` are the parameters, not checked yet."""
+
+    def count_success(self, name: str, /) -> None:
+        """A command of this name was accepted."""
 
     def count_orders(self, account: str, count: int, /) -> None: ...
     def listed(self, caller: Caller, /) -> list[Json]:
@@ -68,6 +71,9 @@ class NodeLimits:
 
     def count_request(self, caller: Caller, _name: str, _given: Mapping[str, str], /) -> None:
         self._requests.add(caller.address, 1)
+
+    def count_success(self, _name: str, /) -> None:
+        """It makes no difference here."""
 
     def count_orders(self, account: str, count: int, /) -> None:
         self._orders.add(account, count)

@@ -31,7 +31,7 @@ type DocumentOf<Target> =
   V1.Read<Target>;
 
 type Answer<Target> = { document: DocumentOf<Target>; node: ClusterNode; logIndex: number; nextCursor: string | null };
-type Fault = { kind: string; path?: string | null; count?: number | null; seconds?: number | null };
+type Fault = { kind: string; path?: string | null; count?: number | null; seconds?: number | null; code?: number };
 type InstanceStatus = {
   status: "confirmed" | "stale";
   confirmed: { size: number; signed_by: string[] } | null;

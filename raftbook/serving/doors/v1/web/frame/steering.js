@@ -10,17 +10,22 @@ import { toast } from "../basics/toasts.js";
 const INTERVAL_MS = 2_000;
 /**
  * The kinds of faults (sandbox/faults.py), and the fields that the form offers for each. `seconds` is the label.
- * @type {Record<string, {name: string, meetsRequests?: boolean, seconds?: string}>}
+ * A fault that does not wait for requests has a notice, `done`.
+ * @type {Record<string, {name: string, fields: string[], seconds?: string, done?: string}>}
  */
 const FAULTS = {
-  lost_answer: { name: "Lost answer", meetsRequests: true },
-  unavailable: { name: "Unavailable", meetsRequests: true },
-  rate_limit: { name: "Rate limit", meetsRequests: true, seconds: "Retry (s)" },
-  ban: { name: "Ban", meetsRequests: true, seconds: "Retry (s)" },
-  delay: { name: "Delay", meetsRequests: true, seconds: "Delay (s)" },
-  clock: { name: "Clock ahead", meetsRequests: true, seconds: "Ahead (s)" },
-  disconnect: { name: "Disconnect" },
-  kill_leader: { name: "Kill the leader", seconds: "Down (s)" },
+  lost_answer: { name: "Lost answer", fields: ["path", "count"] },
+  unavailable: { name: "Unavailable", fields: ["path", "count"] },
+  error: { name: "Error", fields: ["path", "count", "code"] },
+  rate_limit: { name: "Rate limit", fields: ["path", "count"], seconds: "Retry (s)" },
+  ban: { name: "Ban", fields: ["path", "count"], seconds: "Retry (s)" },
+  delay: { name: "Delay", fields: ["path", "count"], seconds: "Delay (s)" },
+  clock: { name: "Clock ahead", fields: ["path", "count"], seconds: "Ahead (s)" },
+  lagging_reads: { name: "Lagging reads", fields: [], seconds: "Lag (s)" },
+  silence: { name: "Silent streams", fields: ["path"], seconds: "For (s)", done: "The open streams are silent" },
+  lost_events: { name: "Lost events", fields: ["path", "count"], done: "The open streams lose their next events" },
+  disconnect: { name: "Disconnect", fields: [], done: "All connections were closed" },
+  kill_leader: { name: "Kill the leader", fields: [], seconds: "Down (s)" },
 };
 
 export class Steering {
@@ -82,9 +87,9 @@ export class Steering {
   }
 
   #offerFields() {
-    const { kind, path, count, seconds } = this.#faultForm.elements;
+    const { kind, path, count, code, seconds } = this.#faultForm.elements;
     const fault = FAULTS[kind.value];
-    path.disabled = count.disabled = !fault.meetsRequests;
+    for (const input of [path, count, code]) input.disabled = !fault.fields.includes(input.name);
     seconds.disabled = fault.seconds === undefined;
     setText(byId("fault-seconds"), fault.seconds ?? "");
   }
@@ -114,12 +119,13 @@ export class Steering {
 
   /** @param {HTMLButtonElement} button */
   async #fail(button) {
-    const { kind, path, count, seconds } = this.#faultForm.elements;
-    const fault = { kind: kind.value, path: (!path.disabled && path.value.trim()) || undefined, count: numberIn(count), seconds: numberIn(seconds) };
+    const { kind, path, count, code, seconds } = this.#faultForm.elements;
+    const numbers = { count: numberIn(count), code: numberIn(code), seconds: numberIn(seconds) };
+    const fault = { kind: kind.value, path: (!path.disabled && path.value.trim()) || undefined, ...numbers };
     const answer = await this.#steer(button, "Fault not started", "POST", "faults", fault);
     // The others are in the list of those that wait.
-    if (answer === null || FAULTS[fault.kind].meetsRequests) return;
-    toast("wait", fault.kind === "disconnect" ? "All connections were closed" : `The leader ${answer.killed} was killed`);
+    const done = answer?.killed ? `The leader ${answer.killed} was killed` : FAULTS[fault.kind].done;
+    if (answer !== null && done !== undefined) toast("wait", done);
   }
 
   /** @param {HTMLButtonElement} button */
@@ -165,7 +171,7 @@ function numberIn(input) {
  * Such as: 2 × delay (1.5 s) at /order.
  * @param {Fault} fault
  */
-function describeFault({ kind, path, count, seconds }) {
+function describeFault({ kind, path, count, code, seconds }) {
   const name = FAULTS[kind].name.toLowerCase();
-  return [count && `${count} ×`, name, seconds && `(${seconds} s)`, path && `at ${path}`].filter(Boolean).join(" ");
+  return [count && `${count} ×`, name, code, seconds && `(${seconds} s)`, path && `at ${path}`].filter(Boolean).join(" ");
 }

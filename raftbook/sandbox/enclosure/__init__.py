@@ -1,0 +1,12 @@
+"""`raftbook sandbox run`: a command in a network that has nothing but the sandbox, under Binance's host names.
+
+this process ──▶ starts the sandbox and the relay, which stay in the machine's network
+──▶ enters a network of its own, listens there, and hands the sockets to the relay
+──▶ starts the command, which has this network too
+
+namespace.py   enters the network, and hides what leads out of it
+trust.py       a temporary CA, and the environment in which programs trust it
+trust_hook.py  makes Python's certifi trust it
+relay.py       the process that passes connections on to the sandbox
+command.py     runs the command, and ends what it leaves behind
+"""

@@ -1,0 +1,109 @@
+"""Moves this process into Linux namespaces of its own, without root. Its network has only a loopback interface."""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import os
+import re
+import socket
+import struct
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from raftbook.errors import ConfigError
+
+_NEW_MOUNTS: Final = 0x0002_0000
+_NEW_USERS: Final = 0x1000_0000
+_NEW_NETWORK: Final = 0x4000_0000
+_BIND: Final = 0x1000
+_RECURSIVE: Final = 0x4000
+_PRIVATE: Final = 0x4_0000
+_SET_INTERFACE_FLAGS: Final = 0x8914
+_UP: Final = 1
+_SOCKET_TABLE: Final = Path("/proc/net/unix")
+_NAME_SERVICES: Final = Path("/etc/nsswitch.conf")
+_OTHERWISE: Final = "Or start `raftbook sandbox`, and give its address to your program."
+
+
+def check_system() -> None:
+    if sys.platform != "linux":
+        raise ConfigError(
+            "`sandbox run` needs Linux, which can keep a program away from the real Binance. Run it in a Linux "
+            f"container or virtual machine. {_OTHERWISE}"
+        )
+
+
+def enter(hosts: Iterable[str], folder: Path) -> None:
+    """From now on `hosts` lead to 127.0.0.1, and other names nowhere. The process must have only one thread.
+
+    Raises ConfigError if the system does not allow it. The process keeps its user and its files.
+    """
+    user, group, sockets = os.geteuid(), os.getegid(), {*_outside_sockets()}
+    try:
+        call("unshare", _NEW_USERS | _NEW_MOUNTS | _NEW_NETWORK)
+        for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+            Path("/proc/self", name).write_text(text)
+        call("mount", None, b"/", None, _RECURSIVE | _PRIVATE, None)
+        with socket.socket() as control:
+            fcntl.ioctl(control, _SET_INTERFACE_FLAGS, struct.pack("16sH22x", b"lo", _UP))
+        names = ("localhost", socket.gethostname(), *hosts)
+        _replace(Path("/etc/hosts"), "".join(f"127.0.0.1 {name}\n" for name in names) + "::1 localhost\n", folder)
+        if _NAME_SERVICES.exists():
+            _replace(
+                _NAME_SERVICES,
+                re.sub(r"(?m)^\s*hosts:.*$", "", _NAME_SERVICES.read_text()) + "\nhosts: files\n",
+                folder,
+            )
+        for path in sockets:
+            if path.is_socket():
+                call("mount", os.devnull.encode(), bytes(path), None, _BIND, None)
+    except OSError as error:
+        raise ConfigError(
+            f"this system does not give the command a network of its own ({error.strerror}), so it could reach the "
+            "real Binance, and was not started. On Ubuntu, run `sudo sysctl "
+            "kernel.apparmor_restrict_unprivileged_userns=0`. In Docker, add `--security-opt seccomp=unconfined "
+            f"--security-opt apparmor=unconfined`. {_OTHERWISE}"
+        ) from error
+
+
+def call(function: str, *arguments: int | bytes | None) -> None:
+    """Calls the C library, since Python 3.11 has none of these functions. Raises OSError."""
+    typed = [ctypes.c_ulong(one) if isinstance(one, int) else one for one in arguments]
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(*typed) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, f"{function}: {os.strerror(number)}")
+
+
+def _replace(file: Path, text: str, folder: Path) -> None:
+    """Only this process and its children see the new text."""
+    own = folder / file.name
+    own.write_text(text)
+    call("mount", bytes(own), bytes(file), None, _BIND, None)
+
+
+def _outside_sockets() -> Iterator[Path]:
+    """The socket files that this user can reach. They ignore networks, so Docker or tmux would start a program outside.
+
+    The kernel lists those of this network. A container may also have some of its host, usually in /run.
+    """
+    rows = [line.split(maxsplit=7) for line in _SOCKET_TABLE.read_bytes().splitlines()]
+    listed = [os.fsdecode(row[7]) for row in rows if len(row) > 7 and row[7].startswith(b"/")]
+    running = [file for top in ("/run", "/var/run") for file in _files_under(top)]
+    named = [value.removeprefix("unix://") for value in os.environ.values() if value.startswith("unix:///")]
+    for name in (*listed, *running, *named):
+        try:
+            if Path(name).is_socket():
+                yield Path(name).resolve()
+        except OSError:
+            continue  # The command cannot get there either.
+
+
+def _files_under(top: str) -> Iterator[str]:
+    """Those of the first levels, without the disks that are mounted there."""
+    for folder, inner, names in os.walk(top):
+        if folder.count("/") - top.count("/") >= 3 or folder.endswith(("/media", "/gvfs")):
+            inner.clear()
+        yield from (f"{folder}/{name}" for name in names)

@@ -1,0 +1,29 @@
+"""Any Python under `raftbook sandbox run` imports a copy of this file as `sitecustomize`, so it must suit old ones.
+
+The package certifi ignores SSL_CERT_FILE, and ccxt, httpx and others ask it whom to trust.
+"""
+
+import contextlib
+import importlib
+import os
+import sys
+
+
+def _trust_the_sandbox() -> None:
+    folder = os.path.dirname(__file__)  # noqa: PTH120 (pathlib would slow every start)
+    with contextlib.suppress(ImportError):
+        for name in ("certifi", "certifi.core"):
+            vars(importlib.import_module(name))["where"] = lambda: folder + "/ca.pem"
+    # This file hides the environment's own sitecustomize, if there is one.
+    own, path = sys.modules.pop(__name__), sys.path[:]
+    sys.path[:] = [entry for entry in path if entry != folder]
+    try:
+        importlib.import_module(__name__)
+    except ImportError:
+        sys.modules[__name__] = own
+    finally:
+        sys.path.insert(path.index(folder), folder)
+
+
+if __name__ == "sitecustomize":
+    _trust_the_sandbox()

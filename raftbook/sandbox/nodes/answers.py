@@ -1,0 +1,62 @@
+"""What a fault makes of the answer to a request, over HTTP and on Binance's WebSocket API alike. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from raftbook.errors import ProblemError
+from raftbook.sandbox.faults import ERRORS, Fault
+from raftbook.sandbox.nodes.limits import banned, too_much_weight
+from raftbook.serving.doors.binance.common import errors
+from raftbook.serving.doors.binance.common.errors import UNKNOWN_ORDER, BinanceError, fault_of
+
+_RETRY_AFTER_S: Final = 1.0
+_PROBLEMS: Final = {
+    "unavailable": (503, "not_caught_up", "the sandbox is unavailable on request; nothing was taken"),
+    "lost_answer": (504, "outcome_unknown", "the sandbox has lost this answer on request"),
+    "rate_limit": (429, "rate_limited", "the sandbox has a rate limit on request; nothing was taken"),
+    "ban": (418, "rate_limited", "the sandbox bans this address on request; nothing was taken"),
+}
+"""The status, code and detail that a program gets from /v1."""
+REFUSING: Final = ("unavailable", "rate_limit", "ban", "error")
+"""With these faults, nothing is executed."""
+_MICROSECONDS_FROM: Final = 10**14
+
+
+def problem_for(fault: Fault) -> ProblemError:
+    """The answer of /v1."""
+    is_limit = fault.kind in ("rate_limit", "ban")
+    return ProblemError(*_PROBLEMS[fault.kind], retry_after_s=_retry_after_s(fault) if is_limit else None)
+
+
+def error_for(fault: Fault, now: float) -> BinanceError:
+    """The answer of Binance's API."""
+    if isinstance(fault.code, int):
+        status, text = ERRORS[fault.code]
+        return BinanceError(errors.Fault(status, fault.code, text, _RETRY_AFTER_S if status == 429 else None))
+    if fault.kind == "ban":
+        return BinanceError(banned(now, now + _retry_after_s(fault))._replace(retry_after_s=_retry_after_s(fault)))
+    if fault.kind == "rate_limit":
+        return BinanceError(too_much_weight(_retry_after_s(fault)))
+    return in_words_of_binance(problem_for(fault))
+
+
+def in_words_of_binance(problem: ProblemError) -> BinanceError:
+    return BinanceError(fault_of(problem)._replace(status=problem.status))
+
+
+def _retry_after_s(fault: Fault) -> float:
+    return _RETRY_AFTER_S if fault.seconds is None else fault.seconds
+
+
+def lagging(result: Any, known_until: float) -> Any:
+    """One order or a list, without those that were accepted after this time. Raises BinanceError for the one."""
+
+    def is_known(order: dict[str, int]) -> bool:
+        return order["time"] / (1e6 if order["time"] > _MICROSECONDS_FROM else 1e3) <= known_until
+
+    if isinstance(result, list):
+        return [*filter(is_known, result)]
+    if not is_known(result):
+        raise BinanceError(UNKNOWN_ORDER)
+    return result

@@ -1,0 +1,205 @@
+"""What stands between a WebSocket and its door: play money for new accounts, limits and faults."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import math
+import re
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from itertools import takewhile
+from typing import Any, Final, NamedTuple, cast
+
+import msgspec
+
+from raftbook.errors import RaftbookError
+from raftbook.sandbox.faults import Fault, Visitor
+from raftbook.sandbox.nodes.accounts import accounts_in, open_accounts, with_account_names
+from raftbook.sandbox.nodes.answers import REFUSING, error_for, lagging
+from raftbook.sandbox.nodes.limits import MESSAGES_A_SECOND
+from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
+from raftbook.serving.doors.binance.common.errors import BinanceError
+from raftbook.serving.doors.binance.websocket import Message
+from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME, method_of
+from raftbook.serving.server.client_frames import frame_bytes
+from raftbook.serving.server.conversation import POLICY_VIOLATION, TRY_AGAIN_LATER, Begin, Socket
+from raftbook.serving.server.formats.frames import text_frame
+
+_POSITION: Final = re.compile(rb'"from_sequence"\s*:\s*[0-9]+')
+_HEADER_BYTES: Final = {126: 4, 127: 10}
+"""Of a server's frame, by its second byte. All others have 2."""
+
+Change = Callable[[dict[str, Any]], None]
+"""Gets an answer, and sends what the client should get."""
+
+
+class Setting(NamedTuple):
+    """What a connection needs to know of its sandbox.
+
+    `fault_of` is None unless faults affect its single requests. Unless it `may_resume`, a subscriber gets a snapshot:
+    the sequence that it knows may be from before a reset.
+    """
+
+    service: SandboxService
+    may_resume: bool
+    limits_messages: bool
+    has_faults: Callable[[], bool]
+    fault_of: Callable[[Visitor], Awaitable[Fault | None]] | None
+
+
+class SandboxConversation:
+    """A message waits if it names a new account, or if it may meet a fault."""
+
+    def __init__(self, setting: Setting, begin: Begin, socket: FaultySocket) -> None:
+        self._setting = setting
+        self._socket = socket
+        self._door = begin(cast("Socket", socket))
+        self._taken_at: deque[float] = deque(maxlen=MESSAGES_A_SECOND)
+
+    @property
+    def is_busy(self) -> bool:
+        return self._door.is_busy
+
+    def take(self, messages: Sequence[bytes], is_text: bool) -> int:
+        setting = self._setting
+        if setting.limits_messages:
+            messages = messages[:1]
+            if len(self._taken_at) == MESSAGES_A_SECOND and time.monotonic() - self._taken_at[0] < 1:
+                self._socket.end(POLICY_VIOLATION, "Too many requests")
+                return 1
+            self._taken_at.append(time.monotonic())
+        if not is_text:
+            return self._door.take(messages, is_text)
+        messages = [*map(with_account_names, messages)]
+        if not setting.may_resume:
+            messages = [_POSITION.sub(b'"from_sequence":null', message) for message in messages]
+        if setting.fault_of is None or not setting.has_faults():
+            known = [*takewhile(lambda message: not setting.service.play_money(accounts_in(message)), messages)]
+            if known:
+                return self._door.take(known, is_text)
+        self._socket.hold(self._take_later(messages[0]))
+        return 1
+
+    async def _take_later(self, message: bytes) -> None:
+        try:
+            await open_accounts(self._setting.service, accounts_in(message))
+            context = await self._meet_fault(message)
+        except RaftbookError:
+            self._socket.end(TRY_AGAIN_LATER, "the sandbox cannot take this message now")
+            return
+        if context is not None:
+            works = self._socket.works = []
+            context.run(self._door.take, [message], True)
+            self._socket.works = None
+            for work in works:
+                await work
+
+    async def _meet_fault(self, raw: bytes) -> contextvars.Context | None:
+        """Returns the context in which the door takes the request, or None if a fault has answered it."""
+        setting, socket, context = self._setting, self._socket, contextvars.copy_context()
+        try:
+            message = msgspec.json.decode(raw, type=Message)
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            return context
+        request = REQUESTS_BY_NAME.get(method_of(message))
+        if request is None or setting.fault_of is None:
+            return context
+        fault = await setting.fault_of(Visitor(request.path, request.method == "GET", request.role is not None))
+        if fault is None:
+            return context
+        if fault.kind in REFUSING:
+            socket.refuse(message.id, error_for(fault, time.time()))
+            return None
+        seconds = fault.seconds or 0.0
+        ahead_ns = [round(seconds * 1e9)] if fault.kind == "clock" else []
+        context.run(clock_ahead_ns.set, ahead_ns)
+
+        def change(answer: dict[str, Any]) -> None:
+            ahead_ns.clear()
+            try:
+                if fault.kind == "lost_answer":
+                    raise error_for(fault, time.time())
+                if fault.kind == "lagging_reads" and "result" in answer:
+                    answer["result"] = lagging(answer["result"], time.time() - seconds)
+            except BinanceError as error:
+                socket.refuse(message.id, error)
+            else:
+                asyncio.get_running_loop().call_later(seconds if fault.kind == "delay" else 0, socket.say, answer)
+
+        socket.changes.append((message.id, change))
+        return context
+
+    def leave(self) -> None:
+        self._door.leave()
+
+    async def closed(self) -> None:
+        await self._door.closed()
+
+
+class FaultySocket:
+    """The socket as the door sees it. It can lose events and change answers. Only answers have an `id`.
+
+    A socket is held for one work at a time. So while `works` is a list, those of the door wait in it.
+    """
+
+    def __init__(self, socket: Socket) -> None:
+        self._socket = socket
+        self.works: list[Coroutine[None, None, None]] | None = None
+        self.changes: list[tuple[object, Change]] = []
+        """Each waits for the answer with this id."""
+        self.silent_until = 0.0
+        self.events_to_lose = 0
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._socket, name)
+
+    def hold(self, work: Coroutine[None, None, None]) -> None:
+        if self.works is None:
+            self._socket.hold(work)
+        else:
+            self.works.append(work)
+
+    @property
+    def _is_faulty(self) -> bool:
+        return bool(self.changes or self.events_to_lose) or time.monotonic() < self.silent_until
+
+    def write_pieces(self, pieces: Sequence[bytes], /) -> None:
+        if self._is_faulty:
+            self.write_frames(b"".join(pieces))
+        else:
+            self._socket.write_pieces(pieces)
+
+    def write_frames(self, frames: bytes) -> None:
+        at = 0
+        while self._is_faulty and (size := frame_bytes(frames, at)) is not None:
+            self._write_frame(frames[at : at + size])
+            at += size
+        if at < len(frames):
+            self._socket.write_frames(frames[at:])
+
+    def _write_frame(self, frame: bytes) -> None:
+        message = msgspec.json.decode(frame[_HEADER_BYTES.get(frame[1], 2) :])
+        if isinstance(message, dict) and "id" in message:
+            for place, (message_id, change) in enumerate(self.changes):
+                if message_id == message["id"]:
+                    del self.changes[place]
+                    change(message)
+                    return
+        elif time.monotonic() < self.silent_until:
+            return
+        elif self.events_to_lose:
+            self.events_to_lose -= 1
+            return
+        self._socket.write_frames(frame)
+
+    def say(self, answer: dict[str, Any]) -> None:
+        self._socket.write_frames(text_frame(msgspec.json.encode(answer)))
+
+    def refuse(self, message_id: object, error: BinanceError) -> None:
+        fault, now = error.fault, time.time()
+        if fault.retry_after_s is not None:
+            retry_at = math.ceil((now + fault.retry_after_s) * 1000)
+            fault = fault._replace(data={"serverTime": int(now * 1000), "retryAfter": retry_at})
+        self.say({"id": message_id, "status": fault.status, "error": fault.to_json()})

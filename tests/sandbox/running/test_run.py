@@ -1,0 +1,127 @@
+"""`raftbook sandbox run`. Whatever names Binance's hosts runs inside a network of the test's own."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftbook.basics.child_processes import with_import_path
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tests.examples.test_examples import CLIENT, need, run
+from tests.system.chaos.capabilities import command_in_namespaces
+
+PROGRAMS = Path(__file__).with_name("programs")
+RUN = [sys.executable, "-P", "-m", "raftbook", "sandbox", "run", "--still", "--symbols", "BTCUSDT", "--"]
+OWN_NETWORK = [
+    "unshare",
+    "--map-root-user",
+    "--net",
+    "sh",
+    "-ec",
+    'PATH=$PATH:/usr/sbin; ip link set lo up; exec "$@"',
+    "-",
+]
+WITHOUT_ROOT = ["unshare", "--map-user=1000", "--map-group=1000"]
+LISTENING = """
+import socket, subprocess, sys
+with socket.create_server(("127.0.0.1", 7777)), socket.create_server("outside.sock", family=socket.AF_UNIX):
+    socket.create_connection(("127.0.0.1", 7777)).close()
+    sys.exit(subprocess.call(sys.argv[1:]))
+"""
+
+
+@pytest.fixture
+def environment(tmp_path):
+    if command_in_namespaces(["true"]) is None:
+        pytest.skip("this machine allows no namespaces")
+    (tmp_path / "tmp").mkdir()
+    return with_import_path({**os.environ, "TMPDIR": str(tmp_path / "tmp"), "HTTPS_PROXY": "http://127.0.0.1:7777"})
+
+
+def test_a_command_reaches_only_the_sandbox_and_leaves_nothing_behind(tmp_path, environment):
+    path = str(tmp_path / "outside.sock")
+    listening = [sys.executable, "-c", LISTENING.replace('"outside.sock"', repr(path))]
+    command = [*OWN_NETWORK, *listening, *WITHOUT_ROOT, *RUN, sys.executable, PROGRAMS / "confined.py", "7777", path]
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert ended.returncode == 7, ended.stderr
+    found = json.loads(ended.stdout)
+    assert not Path(f"/proc/{found.pop('left')}").exists()
+    assert found == {
+        "reaches": [False, False],
+        "interfaces": ["lo"],
+        "spot": {},
+        "futures": "The sandbox trades spot only; it has no futures, options or margin.",
+        "steering": 404,
+        "streams": [101, 404],
+    }
+    opened, title, *unknown = ended.stderr.splitlines()
+    assert re.search(r"its trading page is http://127.0.0.1:\d+/$", opened)
+    assert title == "raftbook: the sandbox did not know these requests:"
+    assert [line.split("times ")[1] for line in unknown] == [
+        "POST fapi.binance.com/fapi/v1/order",
+        "GET api.binance.com/sandbox",
+        "GET fstream.binance.com/ws/btcusdt@trade",
+    ]
+    assert [*(tmp_path / "tmp").iterdir()] == []
+
+
+def test_the_terminal_and_signals_pass_through_once_and_the_sandbox_outlives_them(environment):
+    own, other = pty.openpty()
+    command = ["setsid", "--ctty", *OWN_NETWORK, *RUN, sys.executable, PROGRAMS / "ending.py"]
+    shown = b""
+
+    def wait_for(text):
+        nonlocal shown
+        while text not in shown:
+            shown += os.read(own, 1024)
+
+    with subprocess.Popen(command, env=environment, stdin=other, stdout=other, stderr=other) as process:
+        os.close(other)
+        try:
+            for awaited, typed in ((b"ready?", b"yes\n"), (b"got yes", b"\x03"), (b"got SIGINT", b"")):
+                wait_for(awaited)
+                os.write(own, typed)
+            process.terminate()
+            wait_for(b"got 200")
+            assert process.wait() == 128 + signal.SIGTERM
+        finally:
+            process.kill()
+            os.close(own)
+    assert shown.count(b"got SIGINT") == 1
+
+
+def test_without_namespaces_the_command_is_not_started(tmp_path, environment):
+    forbidding = ["sh", "-ec", 'echo 0 > /proc/sys/user/max_user_namespaces; exec "$@"', "-"]
+    command = [*OWN_NETWORK, *forbidding, *RUN, "touch", tmp_path / "started"]
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert ended.returncode == 1
+    assert "could reach the real Binance, and was not started. On Ubuntu, run" in ended.stderr
+    assert not (tmp_path / "started").exists()
+    assert [*(tmp_path / "tmp").iterdir()] == []
+
+
+def test_clients_trade_with_their_default_settings(tmp_path):
+    need(CLIENT["ccxt"], CLIENT["python-binance"])
+    programs = (
+        [CLIENT["ccxt"].python, PROGRAMS / "with_ccxt.py"],
+        [CLIENT["python-binance"].python, PROGRAMS / "with_python_binance.py"],
+        ["node", PROGRAMS / "with_node.mjs"],
+    )
+    script = " & ".join(shlex.join(map(str, program)) for program in programs) + " & wait"
+    output = run(shlex.join([*RUN, "sh", "-c", script]) + " 2>&1", tmp_path, PYTHONPATH=str(PROJECT_FOLDER))
+    assert sorted(output.splitlines()[1:]) == [
+        "ccxt closed",
+        "ccxt.pro closed",
+        "node FILLED",
+        "python-binance FILLED",
+        "python-binance's stream FILLED",
+    ]
