@@ -15,9 +15,9 @@ from raftbook.formats.json.numbers import price_text
 from raftbook.sandbox.market.client_view import ClientView, Holdings, instrument_from, price_from
 from raftbook.sandbox.market.markets import Pair
 from raftbook.sandbox.market.prices import Prices
-from raftbook.sandbox.market.quoting import Quoting, pushed, step_towards, units_of
+from raftbook.sandbox.market.quoting import SIGN, Quoting, pushed, step_towards, units_of
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
+from raftbook.vocabulary.types import MAX_INTEGER, Side, TradingStatus
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
@@ -28,6 +28,8 @@ GUARD_S: Final = 10
 _STEP_S: Final = 1.0
 _DEPTH: Final = 50
 """More levels than the maker has."""
+_TRADES_READ: Final = 200
+"""In each step. If users make more trades in that time, the older ones do not push the price."""
 _RACES: Final = (
     "unknown_order",
     "post_only_would_trade",
@@ -49,17 +51,19 @@ class _Market:
         pair = Pair("base", "quote", instrument.tick_size)
         self._prices = Prices({instrument.symbol: pair}, {"base": price, "quote": 1}, f"{seed} {instrument.symbol}")
 
-    def next_price(self, last: Trade | None, accounts: Sequence[str]) -> int:
+    def next_price(self, trades: Sequence[Trade], view: ClientView, accounts: Sequence[str]) -> int:
+        """`trades` are the latest ones, oldest first."""
         instrument, prices = self.instrument, self._prices
         prices.wander(_STEP_S)
+        new = [trade for trade in trades if trade["trade_id"] > self.trade_id]
+        if bought := sum(_quotes_bought(trade, view, accounts) for trade in new):
+            # A maker that has sold out has no usual size, so the push is limited to all its levels.
+            bought = max(-view.levels, min(bought, view.levels))
+            prices.set(instrument.symbol, pushed(prices.of(instrument.symbol), bought, instrument.tick_size))
         price = units_of((prices.of(instrument.symbol) + instrument.floor) / 10**instrument.price_decimals, instrument)
-        if last is None:
+        if not trades:
             return price
-        traded_at = _price_of(last, instrument)
-        is_push = last["trade_id"] > self.trade_id and last.get("taker_account") not in accounts
-        if is_push and (fair := pushed(price, traded_at, instrument.tick_size)) != price:
-            prices.set(instrument.symbol, price := fair)
-        self.trade_id = last["trade_id"]
+        self.trade_id, traded_at = trades[-1]["trade_id"], _price_of(trades[-1], instrument)
         is_limited = instrument.price_band is not None and self.status is TradingStatus.TRADING
         return step_towards(traded_at, price, instrument) if is_limited else price
 
@@ -153,7 +157,8 @@ class Guests:
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
         book["log_index"] = client.log_index  # The guard has raised it, so no two steps name their orders alike.
         view = ClientView(instrument, book, orders, holdings, size=market.size, markets=len(self._markets))
-        price = market.next_price(await self._last_trade(symbol), self._accounts)
+        trades = await client.trades(symbol, limit=_TRADES_READ, **self._fresh())
+        price = market.next_price(trades, view, self._accounts)
         commands = Quoting(view, self._random).step(price, next(iter(self._accounts[1:]), None))
         for account, asset in view.short_of_money.items():
             self._tell_once(f"{account} has too little {asset} for some orders in {symbol}", account, symbol)
@@ -210,6 +215,20 @@ class Guests:
 def _price_of(trade: Trade, instrument: Instrument) -> int:
     """Prices wander by percentages, so a trade at the floor of a contract counts as one tick above it."""
     return max(instrument.tick_size, price_from(trade["price"], instrument))
+
+
+def _quotes_bought(trade: Trade, view: ClientView, accounts: Sequence[str]) -> float:
+    """How many usual quotes a user has bought from the maker in this trade. A sale counts as negative."""
+    taker_side = Side[trade["taker_side"].upper()]
+    maker_side = Side.SELL if taker_side is Side.BUY else Side.BUY
+    if trade.get("maker_account") == view.maker and trade.get("taker_account") not in accounts:
+        side = maker_side
+    elif trade.get("taker_account") == view.maker:  # In an auction, the later order counts as the taker's.
+        side = taker_side
+    else:
+        return 0
+    quantity = float(Decimal(trade["quantity"]).scaleb(view.instrument.quantity_decimals))
+    return -SIGN[side] * quantity / view.usual_quote(side, _price_of(trade, view.instrument))
 
 
 def _first_price(price: Decimal | None, last: Trade | None, instrument: Instrument) -> int:

@@ -93,7 +93,7 @@ async def test_they_follow_the_status_and_the_users_and_the_guard_cancels_what_t
         await venue.admin.set_status("ACME", "trading")
         await venue.admin.buy("ACME", 100_000, price="100.10", account="carol", time_in_force="ioc")
         await guests.step()
-        assert Decimal((await venue.prices("ACME"))[0][0]) > Decimal("100.02")
+        assert Decimal((await venue.prices("ACME"))[0][0]) >= Decimal("100.02")
 
         venue.service.pass_time((GUARD_S + 1) * 10**9)
         for client in (venue.admin, venue.client):
@@ -117,6 +117,21 @@ async def test_they_follow_the_status_and_the_users_and_the_guard_cancels_what_t
         await venue.admin.withdraw("bob", "USD", 100, reference="2")
         with pytest.raises(RaftbookError, match="bob has no USD to trade RAIN"):
             await venue.guests("RAIN", "0.5")
+
+
+async def test_a_user_pushes_the_price_in_proportion_to_the_order():
+    async def best_ask_after(quantity):
+        async with open_venue() as venue:
+            guests = await venue.guests("ACME", "100", ["alice"], quantity="1000")
+            await guests.step()
+            for _ in range(4):
+                if quantity:
+                    await venue.admin.buy("ACME", quantity, price="101", account="carol", time_in_force="ioc")
+                await guests.step()
+            return Decimal((await venue.prices("ACME"))[1][0])
+
+    alone, tiny, some, twice = [await best_ask_after(quantity) for quantity in (0, 1, 1_000, 2_000)]
+    assert (tiny - alone, some - alone, twice - alone) == (0, Decimal("0.02"), Decimal("0.04"))
 
 
 @pytest.mark.system

@@ -10,7 +10,7 @@ from raftbook.formats.json import command_from_fields
 from raftbook.sandbox.market.markets import assets_for, deposits_for, like_binance, pairs_of, values_of
 from raftbook.sandbox.market.prices import Playback, Prices
 from raftbook.sandbox.market.quoting import units_of
-from raftbook.sandbox.market.traders import TRADERS, Traders
+from raftbook.sandbox.market.traders import TRADERS, Refills, Traders
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import SetStatus
 from raftbook.vocabulary.types import NEWEST_LEVEL, OrderStatus, TradingStatus
@@ -28,7 +28,8 @@ class Market:
         self.values = values_of(pairs := pairs_of([instrument]), {})
         self.prices, self.traders = Prices(pairs, self.values, 1), Traders(self.values, 1)
         self.execute([*assets_for([instrument], self.values), instrument])
-        self.execute([*self.traders.opening(self.exchange), *deposits_for("bot", self.exchange.assets, self.values)])
+        self.execute(self.traders.opening(self.exchange))
+        self.execute(deposits_for("bot", self.exchange.assets, self.values, 10**7))
         self.book = self.exchange.books[self.symbol]
         self.move(self.prices.of(self.symbol))
 
@@ -49,6 +50,17 @@ class Market:
     def enter(self, name, side, **terms):
         fields = {"symbol": self.symbol, "account": "bot", "client_order_id": name, "side": side, **terms}
         assert self.execute([command_from_fields("new", fields)])[0].accepted
+
+    def enter_list(self, list_type, *orders):
+        fields = {"symbol": self.symbol, "account": "bot", "client_list_id": "list", "list_type": list_type}
+        assert self.execute([command_from_fields("new_list", {**fields, "orders": [*orders]})])[0].accepted
+
+    def refill(self):
+        commands = self.traders.refill(self.exchange, self.symbol)
+        assert not commands or all(execution.accepted for execution in self.execute(commands))
+
+    def push(self, price=60_000):
+        return self.traders.fair_price(self.exchange, self.symbol, price) - price
 
     def order(self, name):
         return self.exchange.order_by_client_id("bot", name)
@@ -83,8 +95,124 @@ def test_an_order_that_is_better_than_the_price_is_filled_bit_by_bit():
 def test_half_of_the_push_of_a_large_order_stays():
     market = Market()
     market.enter("large", "buy", order_type="market", quantity="1.6")
-    fair = market.traders.fair_price(market.exchange, "BTCUSDT", 6_000_000)
-    assert fair == (6_000_000 + market.book.last_price) // 2 > 6_000_000
+    assert market.push() == pytest.approx((market.book.last_price / 100 - 60_000) / 2, rel=0.2)
+
+
+@pytest.mark.parametrize("price", [59_700, 60_000, 60_300])
+def test_a_push_is_in_proportion_to_what_users_took_wherever_the_price_has_wandered(price):
+    market = Market()
+    market.enter("tiny", "buy", order_type="market", quantity="0.0001")
+    tiny = market.push(price)
+    assert 0 < tiny < 0.01
+    market.enter("more", "buy", order_type="market", quantity="0.0999")
+    assert market.push(price) == pytest.approx(1_000 * tiny)
+    market.enter("back", "sell", order_type="market", quantity="0.3")
+    assert market.push(price) == pytest.approx(-2_000 * tiny)
+
+
+def test_a_push_counts_once_and_waits_during_a_halt():
+    market = Market()
+    market.enter("large", "buy", order_type="market", quantity="1")
+    for status in (TradingStatus.HALTED, TradingStatus.TRADING):
+        market.execute([SetStatus("BTCUSDT", status)])
+        assert (market.push() > 0) is (status is TradingStatus.TRADING)
+    market.live(60_000)
+    assert market.push() == 0
+
+
+@pytest.mark.parametrize("sides", [["buy", "sell"], ["buy"], ["sell"]], ids="-".join)
+def test_the_maker_keeps_quoting_however_long_a_user_trades(sides):
+    market = Market()
+    for number, side in enumerate(sides * 40):
+        market.enter(f"o{number}", side, order_type="market", quantity="0.5")
+        assert market.order(f"o{number}").status is OrderStatus.FILLED
+        market.refill()
+        bids, asks = market.exchange.depth(market.symbol)
+        assert min(len(bids), len(asks)) >= 20
+        assert asks[0][0] - bids[0][0] <= 15_000
+
+
+def test_a_refill_changes_neither_the_next_fills_nor_the_sizes_of_a_later_move():
+    plain, refilled = Market(), Market()
+    for market in (plain, refilled):
+        market.enter("first", "sell", order_type="market", quantity="1.5")
+    refilled.refill()
+    assert len(refilled.exchange.depth("BTCUSDT")[0]) > len(plain.exchange.depth("BTCUSDT")[0])
+    for market in (plain, refilled):
+        market.enter("second", "sell", order_type="market", quantity="0.2")
+        market.move(50_000)
+    assert refilled.average("second") == plain.average("second")
+    assert refilled.exchange.depth("BTCUSDT") == plain.exchange.depth("BTCUSDT")
+
+
+@pytest.mark.parametrize(("side", "price"), [("buy", "61000"), ("sell", "59000")])
+def test_the_maker_quotes_behind_an_order_that_has_taken_a_whole_side(side, price):
+    market = Market()
+    market.enter("huge", side, price=price, quantity="20")
+    market.refill()
+    assert market.order("huge").status is OrderStatus.OPEN
+    bids, asks = market.exchange.depth(market.symbol)
+    assert min(len(bids), len(asks)) >= 20
+    assert asks[0][0] - bids[0][0] == 500
+
+
+def test_a_refill_is_asked_for_once_for_each_trade():
+    market = Market()
+    refills = Refills(market.traders, [market.symbol])
+    assert refills.due(market.exchange) == []
+    for name in ("first", "second"):
+        market.enter(name, "buy", order_type="market", quantity="2")
+        assert refills.due(market.exchange) != []
+        assert refills.due(market.exchange) == []
+
+
+@pytest.mark.parametrize("side", ["buy", "sell"])
+@pytest.mark.parametrize("sign", [1, -1], ids=["up", "down"])
+def test_stop_losses_and_take_profits_find_quotes_on_the_way_and_at_the_target(side, sign):
+    market = Market()
+    prices = [60_000 + sign * distance for distance in (2, 1_000, 1_000.01, 2_000)]
+    for number, price in enumerate(prices):
+        terms = {"stop_price": f"{price:.2f}", "trigger": "above" if sign > 0 else "below", "quantity": "0.05"}
+        market.enter(f"market{number}", side, order_type="stop", **terms)
+        limit = f"{price + (30 if side == 'buy' else -30):.2f}"
+        market.enter(f"limit{number}", side, order_type="stop_limit", price=limit, **terms)
+    market.move(prices[-1])
+    for number, price in enumerate(prices):
+        for name in (f"market{number}", f"limit{number}"):
+            assert market.order(name).status is OrderStatus.FILLED
+            assert market.average(name) == pytest.approx(price, abs=30)
+
+
+@pytest.mark.parametrize(("side", "trigger", "sign"), [("sell", "above", 1), ("buy", "below", -1)])
+def test_a_trailing_take_profit_finds_quotes_on_the_way_back(side, trigger, sign):
+    market = Market()
+    terms = {"stop_price": str(60_000 + sign * 1_000), "trigger": trigger, "trailing_percent": "1"}
+    market.enter("trail", side, order_type="stop", quantity="0.1", **terms)
+    market.move(best := 60_000 + sign * 3_000)
+    market.move(60_000)
+    assert market.average("trail") == pytest.approx(best * (1 - sign / 100), abs=30)
+
+
+@pytest.mark.parametrize("side", ["buy", "sell"])
+@pytest.mark.parametrize(("stop_price", "filled_at"), [(58_000, 58_000), (59_500, 59_000)])
+def test_the_exit_of_a_list_finds_quotes_although_another_order_is_before_its_entry(side, stop_price, filled_at):
+    market = Market()
+    market.enter("first", "buy", price="60000", quantity="0.01")
+    entry = {"client_order_id": "entry", "side": "buy", "price": "59000", "quantity": "0.1"}
+    stop = {"side": side, "order_type": "stop", "stop_price": str(stop_price), "trigger": "below"}
+    market.enter_list("oto", entry, {"client_order_id": "exit", **stop})
+    market.move(55_000)
+    assert market.order("exit").status is OrderStatus.FILLED
+    assert market.average("exit") == pytest.approx(filled_at, abs=30)
+
+
+def test_a_stop_behind_a_long_grid_finds_quotes():
+    market = Market()
+    for number in range(110):
+        market.enter(f"grid{number}", "buy", price=str(59_999 - number), quantity="0.001")
+    market.enter("stop", "sell", order_type="stop", stop_price="59000", quantity="0.1")
+    market.move(56_000)
+    assert market.average("stop") == pytest.approx(59_000, abs=30)
 
 
 def test_a_move_fills_the_orders_on_its_way_and_stops_near_their_prices():

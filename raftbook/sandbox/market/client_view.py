@@ -96,19 +96,28 @@ class ClientView:
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
         """Sets the money for this order aside."""
-        instrument, share = self.instrument, dollars / LEVEL_DOLLARS
+        instrument, wanted = self.instrument, int(dollars / LEVEL_DOLLARS * self._usual_size(account, side, price))
         if instrument.quote_asset is None:
-            return allowed_quantity(int(share * (self._size or _USUAL_LOTS * instrument.lot_size)), price, instrument)
+            return allowed_quantity(wanted, price, instrument)
         cost, left = self._cost(side, price), self._left[account]
-        # A contract costs next to nothing near its floor or cap. Quotes there should not be huge.
-        usual_cost = self._width * MOST_FEE // 2 if instrument.is_contract else cost
-        size = self._size or self._rooms[account][side] / usual_cost / _QUOTES_IN_MONEY / self._markets
-        quantity = allowed_quantity(min(int(share * size), left[side] // cost), price, instrument)
+        quantity = allowed_quantity(min(wanted, left[side] // cost), price, instrument)
         if quantity * cost > left[side]:
             self.short_of_money[account] = self._asset(side)
             return 0
         left[side] -= quantity * cost
         return quantity
+
+    def usual_quote(self, side: Side, price: int) -> int:
+        """The quantity of a usual quote of the maker."""
+        return allowed_quantity(int(self._usual_size(self.maker, side, price)), price, self.instrument)
+
+    def _usual_size(self, account: str, side: Side, price: int) -> float:
+        instrument = self.instrument
+        if instrument.quote_asset is None:
+            return self._size or _USUAL_LOTS * instrument.lot_size
+        # A contract costs next to nothing near its floor or cap. Quotes there should not be huge.
+        usual_cost = self._width * MOST_FEE // 2 if instrument.is_contract else self._cost(side, price)
+        return self._size or self._rooms[account][side] / usual_cost / _QUOTES_IN_MONEY / self._markets
 
     def _asset(self, side: Side) -> str:
         """What an order of this side needs."""

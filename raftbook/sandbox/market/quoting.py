@@ -67,11 +67,12 @@ def step_towards(last: int, target: int, instrument: Instrument) -> int:
     return max(last - most, min(target, last + most))
 
 
-def pushed(price: int, traded_at: int, tick: int) -> int:
-    """The fair price after a user has traded. If that was far from `price`, half of the push stays."""
-    if abs(traded_at - price) <= _TAKEN_LEVELS * _spacing(price, tick):
-        return price
-    return (traded_at + price) // 2 // tick * tick
+def pushed(price: float, quotes_bought: float, tick: int) -> float:
+    """The fair price after users have bought so many usual quotes from the maker. Sales count as negative.
+
+    Each quote that they take moves the best price by a level. Half of that push stays.
+    """
+    return max(tick, price + quotes_bought * spacing_at(int(price), tick) / 2)
 
 
 def allowed_quantity(quantity: int, price: int, instrument: Instrument) -> int:
@@ -82,7 +83,7 @@ def allowed_quantity(quantity: int, price: int, instrument: Instrument) -> int:
     return max(-(-least // lot), min(quantity, most) // lot) * lot
 
 
-def _spacing(price: int, tick: int) -> int:
+def spacing_at(price: int, tick: int) -> int:
     """Between two quotes: a round number of ticks, near a ten-thousandth of the price."""
     ticks = max(1, price // tick // 10_000)
     power: int = 10 ** (len(str(ticks)) - 1)
@@ -112,7 +113,7 @@ class Quoting:
         if taker is None or not is_trading:
             return commands
         side = Side.BUY if below < price else Side.SELL if above > price else self._random.choice(tuple(Side))
-        limit = price + SIGN[side] * _TAKEN_LEVELS * _spacing(price, self._instrument.tick_size)
+        limit = price + SIGN[side] * _TAKEN_LEVELS * spacing_at(price, self._instrument.tick_size)
         dollars = TRADE_DOLLARS * self._random.lognormvariate(0, 1) * (1 if below == above else 4)
         return [*commands, *self._sized(taker, side, _in_range(limit, self._instrument), dollars)]
 
@@ -127,7 +128,7 @@ class Quoting:
 
     def quotes(self, side: Side, price: int) -> list[Command]:
         """Those that are missing behind the price. The nearest are the smallest."""
-        spacing, sign = _spacing(price, self._instrument.tick_size), SIGN[side]
+        spacing, sign = spacing_at(price, self._instrument.tick_size), SIGN[side]
         quoted = {one for _, one in self._view.quotes(side)}
         best = sign * ((sign * price - 1) // spacing) * spacing
         commands: list[Command] = []
@@ -140,7 +141,7 @@ class Quoting:
     def _reach(self, price: int, levels: int) -> int:
         """So many levels, or as many as the limit of open orders allows. During a move, old ones count too."""
         most = max(1, (self._instrument.max_open_orders or MAX_INTEGER) // 3 - 1)
-        return min(levels, most) * _spacing(price, self._instrument.tick_size)
+        return min(levels, most) * spacing_at(price, self._instrument.tick_size)
 
     def _sized(self, account: str, side: Side, price: int, dollars: float) -> list[NewOrder]:
         quantity = self._view.quantity(account, side, price, dollars)

@@ -5,7 +5,7 @@ They keep nothing but what the exchange has, so any node can act for them. Price
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import takewhile
 from random import Random
 from typing import Final
@@ -14,7 +14,17 @@ from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
 from raftbook.formats.json import decimal_text
 from raftbook.sandbox.market.markets import Values, deposits_for
-from raftbook.sandbox.market.quoting import SIGN, TRADE_DOLLARS, Quoting, allowed_quantity, pushed, step_towards
+from raftbook.sandbox.market.quoting import (
+    LEVEL_DOLLARS,
+    SIGN,
+    TRADE_DOLLARS,
+    Quoting,
+    allowed_quantity,
+    pushed,
+    spacing_at,
+    step_towards,
+    units_of,
+)
 from raftbook.vocabulary.commands import Command, SetFees, Transfer
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Number, Side, TradingStatus
@@ -26,8 +36,12 @@ TRADERS: Final = (MAKER, TAKER)
 _FUNDS_DOLLARS: Final = 10**9
 _LEVELS: Final = 28
 """Of each side. A taker may take a few before the maker quotes again."""
+_FEWEST_LEVELS: Final = 20
+"""If users leave fewer on a side, the maker adds quotes at once."""
 _EXACT_ROUNDS: Final = 100
-"""A move stops at the prices of users' orders for this many rounds. Then it takes larger steps."""
+"""A move stops at the prices of all users' orders for this many rounds. Then it stops only for stops and lists."""
+_STOP_ROUNDS: Final = 800
+"""After this many rounds, a move stops for no order."""
 _MOST_ROUNDS: Final = 1_000
 
 
@@ -36,6 +50,7 @@ class Traders:
 
     def __init__(self, values: Values, seed: object) -> None:
         self._values = values
+        self._seed = seed
         self._random = Random(f"traders {seed}")  # noqa: S311 (repeatable numbers are wanted)
 
     def opening(self, exchange: Exchange) -> list[Command]:
@@ -47,13 +62,35 @@ class Traders:
             commands += [SetFees(symbol, Number(0, 0), Number(0, 0), account) for symbol in symbols]
         return commands
 
-    def fair_price(self, exchange: Exchange, symbol: str, price: int) -> int:
-        """`price`, unless a user's order has just pushed the market away from it. Then half of that push stays."""
+    def fair_price(self, exchange: Exchange, symbol: str, price: float) -> float:
+        """`price`, pushed by what users have taken from the maker since the taker's last trade.
+
+        Both prices are plain numbers, not units, so a push of less than a tick counts too.
+        """
         book = exchange.books[symbol]
-        if not book.trades:
+        trades = takewhile(lambda trade: trade.taker_account != TAKER, map(decode_trade, reversed(book.trades)))
+        bought = sum(SIGN[trade.taker_side] * trade.quantity for trade in trades if trade.maker_account == MAKER)
+        if not bought or book.status is not TradingStatus.TRADING:
             return price
+        scale: int = 10**book.instrument.price_decimals
+        usual = self.orders(exchange, symbol).quantity(Side.BUY, units_of(price, book.instrument), LEVEL_DOLLARS)
+        return pushed(price * scale, bought / usual, book.instrument.tick_size) / scale
+
+    def refill(self, exchange: Exchange, symbol: str) -> list[Command]:
+        """The quotes that the maker adds at once if a user has made the last trade. Nobody trades.
+
+        Their sizes depend only on the seed and the price, so they change nothing in later steps and moves.
+        """
+        book = exchange.books[symbol]
+        if book.status is not TradingStatus.TRADING or not book.trades:
+            return []
         trade = decode_trade(book.trades[-1])
-        return price if trade.taker_account in TRADERS else pushed(price, trade.price, book.instrument.tick_size)
+        if trade.taker_account in TRADERS:
+            return []
+        random_source = Random(f"refill {self._seed} {symbol} {trade.price}")  # noqa: S311 (as above)
+        orders = Orders(exchange, symbol, self._values, random_source)
+        quotes = orders.refill(trade.price)
+        return [*orders.transfers(), *quotes] if quotes else []
 
     def live(self, exchange: Exchange, symbol: str, price: int) -> list[Command]:
         """The maker quotes around the price, and the taker trades once. Nothing unless the instrument is trading."""
@@ -80,8 +117,8 @@ class Traders:
             if number and last == target and not orders.within(Side.BUY, last) and not orders.within(Side.SELL, last):
                 return
             price = step_towards(last, target, book.instrument)
-            if number < _EXACT_ROUNDS:
-                price = orders.first_of_users(last, price)
+            if number < _STOP_ROUNDS:
+                price = orders.first_of_users(last, price, skips_plain_orders=number >= _EXACT_ROUNDS)
             yield [*orders.transfers(), *orders.trade_at(price, last)]
         price_text = decimal_text(last, book.instrument.price_decimals)
         detail = f"the price of {symbol} has come only to {price_text}: the traders cannot fill the orders on the way"
@@ -139,34 +176,73 @@ class Orders(Quoting):
         return [self.order(MAKER, side, price, quantity), self.order(TAKER, other, price, quantity)]
 
     def trade_at(self, price: int, last: int) -> list[Command]:
-        """The taker takes all orders up to the price, and last one of the maker's there. The quotes follow."""
+        """The taker takes all orders up to the price, and last one of the maker's there. The quotes follow.
+
+        If stops wait, both sides are quoted before the trade at the price, because a stop may need either side.
+        """
         if self.within(Side.BUY, price) or self.within(Side.SELL, price):
             side = Side.BUY if self.within(Side.BUY, price) else Side.SELL
         else:
             side = self._random.choice(tuple(Side)) if price == last else Side.BUY if price < last else Side.SELL
         other = Side.SELL if side is Side.BUY else Side.BUY
         quantity = self._view.quantity(MAKER, side, price, TRADE_DOLLARS * self._random.lognormvariate(0, 1))
-        commands = [*self.cancels(side, price, is_taken=True), *self.cancels(other, price), *self.quotes(side, price)]
-        commands.append(self.order(MAKER, side, price, quantity))
-        left = self.within(side, price) + quantity
-        for _ in range(_MOST_ROUNDS):
-            quantity = allowed_quantity(left, price, self._instrument)
-            commands.append(self.order(TAKER, other, price, quantity))
-            if (left := left - quantity) <= 0:
-                break
-        return [*commands, *self.quotes(other, price)]
+        commands = self.cancels(side, price, is_taken=True)
+        if self._book.has_stops or self._book.inactive:
+            # The other side can follow only when the way is free. Its old quotes stay until then.
+            before = price + SIGN[side] * self._instrument.tick_size
+            on_the_way = self.within(side, before)
+            commands += [*self.quotes(side, price), *self._takes(other, before, on_the_way)]
+            commands += [*self.cancels(other, price), *self.quotes(other, price)]
+            commands.append(self.order(MAKER, side, price, quantity))
+            return [*commands, *self._takes(other, price, self.within(side, price) - on_the_way + quantity)]
+        commands += [*self.cancels(other, price), *self.quotes(side, price), self.order(MAKER, side, price, quantity)]
+        return [*commands, *self._takes(other, price, self.within(side, price) + quantity), *self.quotes(other, price)]
+
+    def _takes(self, side: Side, price: int, quantity: int) -> list[Command]:
+        """The taker's orders for this quantity. There are several if the instrument limits their size."""
+        commands: list[Command] = []
+        while quantity > 0 and len(commands) < _MOST_ROUNDS:
+            part = allowed_quantity(quantity, price, self._instrument)
+            commands.append(self.order(TAKER, side, price, part))
+            quantity -= part
+        return commands
+
+    def refill(self, last: int) -> list[Command]:
+        """A thin side gets more quotes behind those that are left, so the next orders fill as they would have.
+
+        If users have opened a gap that is wider than a whole side, the maker quotes anew around its middle.
+        """
+        tick = self._instrument.tick_size
+        bids, asks = ([price for _, price in self._view.quotes(side)] for side in (Side.BUY, Side.SELL))
+        user_bid, user_ask = (self._view.best_of_users(side) for side in (Side.BUY, Side.SELL))
+        # A side that has no quotes left begins behind the last trade, and behind all orders of the other side.
+        bid = max(bids, default=min(last, user_ask or last, *asks) - tick)
+        ask = min(asks, default=max(last, user_bid or last, *bids) + tick)
+        low, high = max(bid, user_bid or bid), min(ask, user_ask or ask)
+        if high - low > (_LEVELS + 1) * spacing_at(last, tick):
+            return self.step((low + high) // 2 // tick * tick, None)
+        commands = self.quotes(Side.BUY, bid + tick) if len(bids) < _FEWEST_LEVELS else []
+        return commands + (self.quotes(Side.SELL, ask - tick) if len(asks) < _FEWEST_LEVELS else [])
 
     def within(self, side: Side, price: int) -> int:
         """The quantity of this side that would trade at the price."""
         orders = takewhile(lambda order: SIGN[side] * (order.price - price) >= 0, self._book.side_of(side).orders())
         return sum(order.leaves_quantity for order in orders)
 
-    def first_of_users(self, last: int, price: int) -> int:
-        """The first price on the way from `last` at which an order of a user trades or is triggered; else `price`."""
-        stops = (self._exchange.trigger_price(stop.order_id) or stop.stop_price for stop in self._book.stops())
-        found: list[int | None] = [self._view.best_of_users(Side.BUY), self._view.best_of_users(Side.SELL), *stops]
+    def first_of_users(self, last: int, price: int, *, skips_plain_orders: bool = False) -> int:
+        """The first price on the way from `last` at which an order of a user trades or is triggered; else `price`.
+
+        A plain order is neither a stop nor part of a list.
+        """
+        stops = self._book.stops()
+        found: list[int] = [self._exchange.trigger_price(stop.order_id) or stop.stop_price for stop in stops]
+        found += [
+            order.price
+            for order in (*self._book.bids.orders(), *self._book.asks.orders())
+            if order.account.name != MAKER and not (skips_plain_orders and order.order_list is None)
+        ]
         low, high = sorted((last, price))
-        return min((one for one in found if one and low < one < high), key=lambda one: abs(one - last), default=price)
+        return min((one for one in found if low < one < high), key=lambda one: abs(one - last), default=price)
 
     def transfers(self) -> list[Command]:
         """If one of the two runs short of an asset, the other one shares."""
@@ -180,4 +256,20 @@ class Orders(Quoting):
             if free[rich] > 4 * free[poor] + 1:
                 amount = Number((free[rich] - free[poor]) // 2, self._exchange.assets[asset].decimals)
                 commands.append(Transfer(rich, asset, amount, f"{asset}-{self._exchange.log_index}", poor))
+        return commands
+
+
+class Refills:
+    """Asks for a refill once for each last trade. So quotes that the exchange refuses are not sent again and again."""
+
+    def __init__(self, traders: Traders, symbols: Iterable[str]) -> None:
+        self._traders = traders
+        self._last_trades: dict[str, list[bytes]] = {symbol: [] for symbol in symbols}
+
+    def due(self, exchange: Exchange) -> list[Command]:
+        commands: list[Command] = []
+        for symbol, known in self._last_trades.items():
+            if (last_trade := exchange.books[symbol].trades[-1:]) != known:
+                self._last_trades[symbol] = last_trade
+                commands += self._traders.refill(exchange, symbol)
         return commands

@@ -13,7 +13,7 @@ from raftbook.errors import ConfigError, ProblemError
 from raftbook.sandbox.market.markets import check_supply, pairs_of, values_of
 from raftbook.sandbox.market.prices import Prices, checked_price
 from raftbook.sandbox.market.quoting import units_of
-from raftbook.sandbox.market.traders import Traders
+from raftbook.sandbox.market.traders import Refills, Traders
 from raftbook.sandbox.memory.service import MemoryService
 
 _ORIGIN: Final = "traders"
@@ -37,12 +37,18 @@ class Market:
         self._service = service
         self._exchange = service.state.exchange
         self._traders = Traders(values, seed)
+        self._refills = Refills(self._traders, pairs)
         self._prices = Prices(pairs, values, seed)
         self._first_prices = self._prices.all()
         self._stepped_at = service.log_time_now
         service.execute(self._traders.opening(self._exchange), _ORIGIN)
         for symbol, price in self._first_prices.items():
             self._follow(symbol, price)
+        service.after_commands = self._refill
+
+    def _refill(self) -> None:
+        if commands := self._refills.due(self._exchange):
+            self._service.execute(commands, _ORIGIN)
 
     def steps_until(self, until_ns: int) -> Iterator[int]:
         """The times of the next steps. The longer the time, the longer the steps: 4 in a minute, and 30 in an hour."""
@@ -55,11 +61,10 @@ class Market:
         """The prices wander for the time since the last step, the quotes follow, and the taker trades."""
         exchange, traders = self._exchange, self._traders
         duration_ns, self._stepped_at = self._service.log_time_now - self._stepped_at, self._service.log_time_now
-        for symbol, price in self._prices.all().items():
-            instrument = exchange.instruments[symbol]
-            wanted = units_of(price, instrument)
-            if (fair := traders.fair_price(exchange, symbol, wanted)) != wanted:
-                self._prices.set(symbol, fair / 10**instrument.price_decimals)
+        for symbol in self._first_prices:
+            price = self._prices.of(symbol)
+            if (fair := traders.fair_price(exchange, symbol, price)) != price:
+                self._prices.set(symbol, fair)
         self._prices.wander(duration_ns / _STEP_NS)
         for symbol, price in self._prices.all().items():
             wanted = units_of(price, exchange.instruments[symbol])

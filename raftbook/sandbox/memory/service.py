@@ -65,6 +65,8 @@ class MemoryService:
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
         self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
         self._is_applying = False
+        self.after_commands: Callable[[], None] = lambda: None
+        """Called when commands of the user have been executed. The maker refills the book then."""
         founding = config.founding_commands_at(start_ns)
         key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
         self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
@@ -137,6 +139,7 @@ class MemoryService:
         first_sequence = self._last_sequence(self.origin) + 1
         self._publisher.listen(self.origin, first_sequence, len(decoded), on_reports)
         self.execute(decoded, self.origin)
+        self.after_commands()
         return first_sequence
 
     def enter_for_session(self, _account: str, _steps: Sequence[SessionStep], /) -> int:

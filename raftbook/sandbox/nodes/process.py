@@ -22,7 +22,7 @@ from raftbook.formats.json.numbers import price_text
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
 from raftbook.sandbox.market.quoting import units_of
-from raftbook.sandbox.market.traders import TRADERS, Traders
+from raftbook.sandbox.market.traders import TRADERS
 from raftbook.sandbox.nodes.layer import Layer
 from raftbook.sandbox.nodes.service import WAIT_S, SandboxService
 from raftbook.sandbox.nodes.steering import steering_door
@@ -52,7 +52,6 @@ class Node:
         self._fix_door: FixDoor | None = None
         self._config: Config
         self._service: SandboxService
-        self._traders: Traders
 
     async def open(self, configuration: str, values: Values, seed: int, resets: int, beginning: str | None) -> None:
         """Starts from a copy of its folder in `beginning`, or else from its own. Returns when it answers."""
@@ -64,8 +63,7 @@ class Node:
             shutil.copytree(config.node_folder(node_id, beginning), path)
         folder = StorageFolder.open(path, config.cluster.name, node_id, config.cluster.durability.value)
         self._opened.callback(folder.close)
-        self._service = service = SandboxService(config, node_id, folder, values)
-        self._traders = Traders(values, seed)
+        self._service = service = SandboxService(config, node_id, folder, values, seed)
         transport = transport_of(service, folder, ListenAddress.for_peers(node_id, node.peer).bind())
         self._opened.push_async_callback(transport.stop)
         service.attach(transport)
@@ -98,16 +96,16 @@ class Node:
 
     async def live(self, prices: Mapping[str, float]) -> tuple[dict[str, float], int]:
         """One step of the traders. Returns the prices that users have pushed, and the number of commands."""
-        exchange = self._service.state.exchange
+        service = self._service
         pushed: dict[str, float] = {}
         commands: list[Command] = []
-        for symbol, price in prices.items():
-            instrument = exchange.instruments[symbol]
-            wanted = units_of(price, instrument)
-            if (fair := self._traders.fair_price(exchange, symbol, wanted)) != wanted:
-                pushed[symbol] = fair / 10**instrument.price_decimals
-            commands += self._traders.live(exchange, symbol, fair)
-        await self._service.submit_own(commands)
+        async with service.traders_turn():
+            exchange = service.state.exchange
+            for symbol, price in prices.items():
+                if (fair := service.traders.fair_price(exchange, symbol, price)) != price:
+                    pushed[symbol] = fair
+                commands += service.traders.live(exchange, symbol, units_of(fair, exchange.instruments[symbol]))
+            await service.submit_own(commands)
         return pushed, len(commands)
 
     async def move(self, symbol: str, price: float) -> int:
@@ -116,9 +114,11 @@ class Node:
         if len(self._config.nodes) > 1:
             await service.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
         target = units_of(price, service.state.exchange.instruments[symbol])
-        for commands in self._traders.move(lambda: service.state.exchange, symbol, target):
-            if not await service.submit_own(commands):
-                raise NoQuorumError("the sandbox has no leader, so the price may have moved only in part; try again")
+        async with service.traders_turn():
+            for commands in service.traders.move(lambda: service.state.exchange, symbol, target):
+                if not await service.submit_own(commands):
+                    detail = "the sandbox has no leader, so the price may have moved only in part; try again"
+                    raise NoQuorumError(detail)
         return service.state.index
 
     # What else the director asks.

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import gc
 import os
 import random
 import signal
 import socket
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Final
 
@@ -17,12 +19,14 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
+from raftbook.errors import RaftbookError
 from raftbook.records.history.worker import process as history_process
-from raftbook.sandbox.market.markets import Values, deposits_for
+from raftbook.sandbox.market.markets import Values, deposits_for, pairs_of
+from raftbook.sandbox.market.traders import Refills, Traders
 from raftbook.serving.process.node import halt
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
-from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
@@ -35,10 +39,21 @@ clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", 
 
 
 class SandboxService(NodeService):
-    """It gives new accounts play money, and keeps the latest `refusals` as sentences."""
+    """It gives new accounts play money, refills the book, and keeps the latest `refusals` as sentences.
 
-    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values) -> None:
+    The node that took an order enters the refill before it reads another request. So a program's next order always
+    comes after the refill in the log, and its fills do not depend on timing.
+    """
+
+    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values, seed: int) -> None:
         self._values = values
+        self.traders = Traders(values, seed)
+        self._refills = Refills(self.traders, pairs_of(config.instruments))
+        self._refilled = asyncio.Event()
+        """Clear while a refill waits for the log."""
+        self._refilled.set()
+        self._has_turn = False
+        """True while the traders make a step or a move."""
         self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
         super().__init__(
             config,
@@ -68,8 +83,51 @@ class SandboxService(NodeService):
         ]
 
     async def submit_own(self, commands: Sequence[Command]) -> bool:
-        """Commands of the sandbox itself. Returns whether all were executed."""
+        """Commands of the sandbox itself. Returns whether all were executed.
+
+        It first waits for a refill, also without commands. Each HTTP request passes here, so it reads the full book.
+        """
+        await self._wait_for_refill()
         return not commands or (await super().submit(commands, wait_s=WAIT_S))[-1].execution is not None
+
+    @contextlib.asynccontextmanager
+    async def traders_turn(self) -> AsyncIterator[None]:
+        """For a step or a move. No refill comes between what the traders read and what they submit."""
+        self._has_turn = True
+        try:
+            await self._wait_for_refill()
+            yield
+        finally:
+            self._has_turn = False
+            self._refill()
+
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        if any(run.origin == self.origin for run in result.runs):
+            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers, which may wake a program.
+        super().executed(result, watermarks)
+
+    def _refill(self) -> None:
+        if self._stopped or self._has_turn or not self._refilled.is_set():
+            return
+        commands = self._refills.due(self.state.exchange)
+        left = len(commands)
+
+        def reported(reports: Sequence[Report]) -> None:
+            nonlocal left
+            left -= len(reports)
+            if not left:
+                self._refilled.set()
+
+        if commands:
+            with contextlib.suppress(RaftbookError):  # The node takes no commands now. The next trade tries again.
+                super().enter(commands, reported)
+                self._refilled.clear()
+
+    async def _wait_for_refill(self) -> None:
+        """Gives up if the cluster has no leader for long."""
+        if not self._refilled.is_set():
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._refilled.wait(), WAIT_S)
 
     async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:
         self._open_accounts(commands)

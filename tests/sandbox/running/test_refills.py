@@ -1,0 +1,29 @@
+"""The book of a still sandbox, and of an exchange in memory, while a program trades."""
+
+import pytest
+
+import raftbook
+
+pytestmark = pytest.mark.xdist_group("still sandbox")
+
+
+def test_a_still_book_never_runs_dry_and_a_program_sees_the_same_each_time(sandbox, bot):
+    def seen():
+        found = []
+        for side in ("BUY", "SELL") * 10:
+            order = bot.order(side, "MARKET", quantity="1").json()
+            depth = bot.http.get("/api/v3/depth", params={"symbol": "BTCUSDT"}).json()
+            assert order["status"] == "FILLED"
+            assert min(len(depth["bids"]), len(depth["asks"])) >= 20
+            found.append((order["orderId"], order["fills"], depth["bids"], depth["asks"]))
+        return found
+
+    first = seen()
+    sandbox.reset()
+    assert seen() == first
+
+
+def test_the_book_in_memory_does_not_run_dry_while_the_clock_stands():
+    with raftbook.in_memory(traders=True) as exchange:
+        for trade in (exchange.buy, exchange.sell) * 10:
+            assert trade("BTCUSDT", "0.5", account="alice")["order"]["status"] == "filled"
