@@ -206,6 +206,18 @@ def test_the_exit_of_a_list_finds_quotes_although_another_order_is_before_its_en
     assert market.average("exit") == pytest.approx(filled_at, abs=30)
 
 
+def test_a_stop_between_the_last_trade_and_refilled_quotes_finds_quotes_near_its_price():
+    market = Market()
+    for side in ("sell", "buy"):
+        market.enter(side, side, order_type="market", quantity="3")
+        market.refill()
+    stop_price = market.book.last_price // 100 - 10
+    assert market.exchange.depth("BTCUSDT")[1][0][0] / 100 < stop_price - 50
+    market.enter("stop", "sell", order_type="stop", stop_price=str(stop_price), quantity="0.01")
+    market.move(59_000)
+    assert market.average("stop") == pytest.approx(stop_price, abs=10)
+
+
 def test_a_stop_behind_a_long_grid_finds_quotes():
     market = Market()
     for number in range(110):

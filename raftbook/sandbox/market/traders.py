@@ -116,6 +116,10 @@ class Traders:
             orders, last = self.orders(exchange(), symbol), book.last_price or target
             if number and last == target and not orders.within(Side.BUY, last) and not orders.within(Side.SELL, last):
                 return
+            if not number and book.has_stops and orders.has_quotes_beyond(last):
+                # A refill has left the last price behind. Trades at these quotes would jump over the stops between.
+                yield orders.step(last, None)
+                continue
             price = step_towards(last, target, book.instrument)
             if number < _STOP_ROUNDS:
                 price = orders.first_of_users(last, price, skips_plain_orders=number >= _EXACT_ROUNDS)
@@ -223,6 +227,10 @@ class Orders(Quoting):
             return self.step((low + high) // 2 // tick * tick, None)
         commands = self.quotes(Side.BUY, bid + tick) if len(bids) < _FEWEST_LEVELS else []
         return commands + (self.quotes(Side.SELL, ask - tick) if len(asks) < _FEWEST_LEVELS else [])
+
+    def has_quotes_beyond(self, price: int) -> bool:
+        """Whether the maker bids more than the price, or asks less."""
+        return any(SIGN[side] * (quoted - price) > 0 for side in Side for _, quoted in self._view.quotes(side))
 
     def within(self, side: Side, price: int) -> int:
         """The quantity of this side that would trade at the price."""
