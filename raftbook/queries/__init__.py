@@ -2,7 +2,8 @@
 
 A question is a function. It takes a State, such as `reads.state` or a feed, and returns plain values in the engine's
 units. A door only formats them: it never holds the exchange or a book. A function that takes a symbol raises KeyError
-for an unknown one, unless it says otherwise. The pages ask a door, and keep no rules of their own.
+for an unknown one, unless it says otherwise. The pages ask a door. Only their order ticket has rules
+of its own, so that it can check and size an order while it is typed.
 
 venue            instruments, assets, feature level, totals, keys and voters
 markets          status, ticker, depth, trades and schedule of an instrument

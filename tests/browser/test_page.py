@@ -149,6 +149,12 @@ async def test_the_slider_takes_a_part_of_what_is_free(pages: Pages):
     await expect(owner.locator("#ticket-warning")).to_contain_text("You have only 1,000.00 USD")
     await expect(owner.locator("#share-text")).to_have_text("100%")
 
+    # A stop that buys holds money for 5 % more than its stop price.
+    await owner.locator(".types").get_by_text("Stop", exact=True).click()
+    await owner.fill("#ticket-stop-price", "200.00")
+    await slide(owner, 50)
+    await expect(owner.locator("#ticket-quantity")).to_have_value("2.378")
+
     # At the market, the order says what it spends.
     await owner.locator(".types").get_by_text("Market").click()
     await slide(owner, 25)

@@ -341,6 +341,12 @@ def test_both_meet_the_limits_of_work_alike(life, seed):
     assert life(seed, tight=True).reached["entry was cut"]
 
 
+@pytest.mark.interpreted
+def test_both_agree_when_dictionaries_have_many_parts(monkeypatch):
+    monkeypatch.setattr("raftbook.engine.state.steady_dict.PART", 4)
+    assert live_with_sessions(1, tight=True).reached["entry was cut"]
+
+
 def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():
     both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
     both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))

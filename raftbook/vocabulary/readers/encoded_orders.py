@@ -10,7 +10,18 @@ from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
-from raftbook.vocabulary.cbor import ARRAY, FALSE, HEAD_SIZES, NULL, TEXT, TRUE, UNSIGNED, head_at, size_of_string
+from raftbook.vocabulary.cbor import (
+    ARRAY,
+    FALSE,
+    HEAD_SIZES,
+    NULL,
+    TEXT,
+    TRUE,
+    UNSIGNED,
+    CborReader,
+    head_at,
+    size_of_string,
+)
 from raftbook.vocabulary.command_bytes import COMMAND_FIELDS, COMMAND_VERSION, decode_command
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
@@ -29,6 +40,7 @@ _NUMBER: Final = ARRAY + 2
 _FIELDS_AT: Final = 3
 """After the head of the array, the version and the type."""
 _CANCEL: Final = COMMAND_CLASSES.index(CancelOrder)
+_REPLACE: Final = COMMAND_CLASSES.index(ReplaceOrder)
 
 
 @final
@@ -153,3 +165,17 @@ def _read_order(raw: bytes, form: _Form) -> EncodedOrder:
     if at != len(raw) or given & form.later == 0 or (form.names != 0 and names in (0, form.names)):
         raise ValueError("not a valid order")
     return EncodedOrder(raw, account.decode(), not_after_at)
+
+
+def changed_order(raw: bytes) -> tuple[bool, str | None] | None:
+    """Whether the command is a cancel, and the client order id that it names. None unless it is a cancel or a replace.
+
+    It is faster than `decode_command`, and also reads a command whose later fields are not valid.
+    """
+    reader = CborReader(raw, HEAD_SIZES[raw[0]] + 1)
+    number = reader.head(UNSIGNED)
+    if number not in (_CANCEL, _REPLACE):
+        return None
+    reader.text_bytes()
+    has_name = raw[reader.at] == NULL
+    return number == _CANCEL, CborReader(raw, reader.at + 1).text_bytes().decode() if has_name else None

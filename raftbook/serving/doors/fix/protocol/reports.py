@@ -41,9 +41,10 @@ from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
 from raftbook.serving.doors.fix.protocol.requests import Named, Refusal
 from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.command_bytes import decode_command
-from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import CancelAll, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_report, encode_plain
 from raftbook.vocabulary.events import OrderState, SessionReport
+from raftbook.vocabulary.readers.encoded_orders import changed_order
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import OrderStatus, Reason
 
@@ -280,11 +281,11 @@ def _refused_in(report: SessionReport) -> Refusal | Reject:
 
 def _refusal_of(raw: bytes, name: str, reason: str, detail: str | None) -> Refusal:
     """Returns the refusal of a request that has become this command. `name` is its ClOrdID."""
+    if (changed := changed_order(raw)) is not None:  # Many cancels are refused, since their orders have traded.
+        is_cancel, original = changed
+        kind = kinds.ORDER_CANCEL_REQUEST if is_cancel else kinds.ORDER_CANCEL_REPLACE_REQUEST
+        return Refusal(kind, (Named(name),), original, reason, detail)
     command = decode_command(raw)
-    if isinstance(command, CancelOrder):
-        return Refusal(kinds.ORDER_CANCEL_REQUEST, (Named(name),), command.client_order_id, reason, detail)
-    if isinstance(command, ReplaceOrder):
-        return Refusal(kinds.ORDER_CANCEL_REPLACE_REQUEST, (Named(name),), command.client_order_id, reason, detail)
     if isinstance(command, NewOrder):
         amount = command.spend or command.proceeds
         tag, size = (tags.ORDER_QTY, command.quantity) if amount is None else (tags.CASH_ORDER_QTY, amount)

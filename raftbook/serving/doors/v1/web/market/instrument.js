@@ -5,6 +5,9 @@
 import { known } from "../basics/checks.js";
 import { formatUnits, parseSigned, showChange, showShort, showUnits, unitsOf } from "../basics/format.js";
 
+const PERCENT_DECIMALS = 2;
+const USUAL_PROTECTION = 500n;
+
 export class Instrument {
   /** @type {bigint | null} */
   minQuantity = null;
@@ -14,6 +17,8 @@ export class Instrument {
   minNotional = null;
   /** @type {bigint | null} */
   maxNotional = null;
+  /** The market protection, in hundredths of a percent. */
+  #protection = USUAL_PROTECTION;
   hasPhases = false;
   /** @type {V1.NextStep | null} */
   nextStep = null;
@@ -42,10 +47,19 @@ export class Instrument {
   }
 
   /**
+   * The price at which a stop that buys holds its money (rule 27 of the matching semantics).
+   * @param {bigint} stopPrice
+   */
+  mostPaidAfter(stopPrice) {
+    return stopPrice + (stopPrice * this.#protection) / 10_000n;
+  }
+
+  /**
    * Takes over what an operator or the clock can change. The status comes from the book.
    * @param {V1.Instrument} document
    */
   update(document) {
+    this.#protection = optional(document.market_protection, PERCENT_DECIMALS) ?? USUAL_PROTECTION;
     this.minQuantity = optional(document.min_quantity, this.quantityDecimals);
     this.maxQuantity = optional(document.max_quantity, this.quantityDecimals);
     this.minNotional = optional(document.min_notional, this.priceDecimals + this.quantityDecimals);

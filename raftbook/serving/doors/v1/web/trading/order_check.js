@@ -236,7 +236,8 @@ function checkDisplay(display, quantity, instrument, errors) {
   if (display >= quantity) {
     errors.displayQuantity = "Must be less than the quantity";
   } else if (display * MOST_TIPS < quantity) {
-    errors.displayQuantity = `Show at least ${instrument.showQuantity((quantity + MOST_TIPS - 1n) / MOST_TIPS)}`;
+    const lots = (quantity + MOST_TIPS * instrument.lot - 1n) / (MOST_TIPS * instrument.lot);
+    errors.displayQuantity = `Show at least ${instrument.showQuantity(lots * instrument.lot)}`;
   }
 }
 

@@ -318,6 +318,10 @@ export class Ticket {
     } else if (type === "market") {
       this.#spend = money;
       quantity = boughtFor(money, costs, this.#book);
+    } else if (type === "stop") {
+      const { stopPrice } = this.#check().units;
+      if (stopPrice === null) return;
+      quantity = costs.buys(money, this.#instrument.mostPaidAfter(stopPrice), false);
     } else {
       const price = this.#check().units.price ?? this.#book.asks.best ?? this.#book.lastPrice;
       if (price === null) return;
@@ -426,7 +430,7 @@ export class Ticket {
     const given = (isPrice ? typedPrice : typedQuantity)(input.value, this.#instrument);
     let units;
     if (given === null) units = isPrice && start !== null ? start : step;
-    else units = given - (given % step) + count * step;
+    else units = given - (given % step) + (count < 0n && given % step > 0n ? count + 1n : count) * step;
     if (units < step) units = step;
     if (isPrice && this.#instrument.isContract && units >= this.#instrument.width) units = this.#instrument.width - step;
     input.value = isPrice ? this.#instrument.price(units) : this.#instrument.quantity(units);
