@@ -16,6 +16,7 @@ class RefusedError(Exception):
 class NaiveBot:
     def __init__(self, url):
         self.url = url
+        self.http = httpx.Client(base_url=f"{url}/api/v3/", trust_env=False)
         self.stream = None
         self.update_id = 0
         self.bids = {}
@@ -26,7 +27,7 @@ class NaiveBot:
             parameters |= {"timestamp": int(time.time() * 1000), "signature": "any"}
             headers = {"X-MBX-APIKEY": "bot"}
         parameters["symbol"] = SYMBOL
-        return httpx.request(method, f"{self.url}/api/v3/{path}", params=parameters, headers=headers, trust_env=False)
+        return self.http.request(method, path, params=parameters, headers=headers)
 
     def ask(self, method, path, **parameters):
         answer = self.send(method, path, **parameters)
@@ -60,7 +61,8 @@ class NaiveBot:
         return None
 
     def subscribe(self):
-        self.close()
+        if self.stream is not None:
+            self.stream.close()
         self.stream = connect(f"{self.url.replace('http', 'ws')}/ws/{SYMBOL.lower()}@depth@100ms", proxy=None)
         book = self.ask("GET", "depth", limit=1000)
         self.update_id, self.bids = book["lastUpdateId"], dict(book["bids"])
@@ -79,6 +81,7 @@ class NaiveBot:
             self.bids = {price: size for price, size in (self.bids | dict(update["b"])).items() if float(size)}
 
     def close(self):
+        self.http.close()
         if self.stream is not None:
             self.stream.close()
 

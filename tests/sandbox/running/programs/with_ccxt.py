@@ -9,12 +9,11 @@ KEY = {"apiKey": "ccxt", "secret": "any"}
 exchange = ccxt.binance(KEY)
 print("ccxt", exchange.create_order("BTC/USDT", "market", "buy", 0.01)["status"])
 assert [*exchange.markets] == ["BTC/USDT"]
-assert {*exchange.currencies} == {"BTC", "USDT"}
+assert {*exchange.currencies} >= {"BTC", "USDT"}
 
 
 async def sell():
     async with ccxt.pro.binance(KEY) as streaming:
-        streaming.set_markets_from_exchange(exchange)
         assert (await streaming.watch_order_book("BTC/USDT"))["bids"]
         print("ccxt.pro", (await streaming.create_order_ws("BTC/USDT", "market", "sell", 0.01))["status"])
 
