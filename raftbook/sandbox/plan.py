@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftbook.cluster.config.binance_rules import Rules, SymbolRules
 from raftbook.cluster.config.cluster import (
     BinanceConfig,
     ClusterConfig,
@@ -32,8 +33,9 @@ from raftbook.sandbox.market.markets import (
     assets_for,
     check_supply,
     for_prices,
+    instrument_of,
     pairs_of,
-    usual_instruments,
+    usual_rules,
     values_of,
 )
 from raftbook.sandbox.options import Options
@@ -81,11 +83,17 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
         limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
     if options.exchange_info is not None:
-        instruments = read_exchange_info(Path(options.exchange_info), wanted)
+        rules = read_exchange_info(Path(options.exchange_info), wanted)
     else:
-        instruments = usual_instruments() if markets is None else list(markets.instruments)
+        rules = Rules(tuple(usual_rules()))
+    rules_by_instrument = {instrument_of(one): one for one in rules.symbols}
+    instruments = list(rules_by_instrument if markets is None else markets.instruments)
     may_add = markets is None and options.exchange_info is None
-    recordings = _recordings(options.prices, instruments, wanted, folder, may_add=may_add)
+    recordings, added = _recordings(
+        options.prices, [one.symbol for one in instruments], wanted, folder, may_add=may_add
+    )
+    instruments += added
+    rules_by_instrument |= added
     if wanted:
         check_symbols(
             wanted, [one.symbol for one in instruments], options.config or "without --exchange-info, a sandbox"
@@ -97,6 +105,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     values = values_of(pairs, first_prices)
     assets = assets_for(instruments, values) if markets is None else markets.assets
     check_supply(assets, values)
+    rules = replace(rules, symbols=tuple(own for one, own in rules_by_instrument.items() if one in instruments))
     config = Config(
         cluster=ClusterConfig(name="sandbox", data_dir=str(folder / "data"), durability=Durability.OS),
         nodes=addresses,
@@ -104,7 +113,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         instruments=tuple(instruments),
         deposits=() if markets is None else markets.deposits,
         limits=limits,
-        binance=BinanceConfig(enabled=True, strict=True),
+        binance=BinanceConfig(enabled=True, strict=True, exchange_info=rules.to_text()),
         fix=replace(fix, enabled=True),
     )
     prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
@@ -155,14 +164,15 @@ def _nodes(options: Options) -> tuple[NodeConfig, ...]:
 
 
 def _recordings(
-    given: Sequence[str], instruments: list[AddInstrument], wanted: Sequence[str], folder: Path, *, may_add: bool
-) -> dict[str, Recording]:
-    """By symbol. If it `may_add`, `instruments` gets those that are missing."""
+    given: Sequence[str], symbols: Sequence[str], wanted: Sequence[str], folder: Path, *, may_add: bool
+) -> tuple[dict[str, Recording], dict[AddInstrument, SymbolRules]]:
+    """The recordings by symbol. If it `may_add`, also the instruments that `symbols` lack, with their rules."""
+    added: dict[AddInstrument, SymbolRules] = {}
     recordings: dict[str, Recording] = {}
     for number, text in enumerate(given):
         name, file = ("", text) if "=" not in text or Path(text).exists() else text.split("=", 1)
         recording = read_recording(Path(file).expanduser(), folder / f"prices-{number}")
-        known = [one.symbol for one in instruments]
+        known = [*symbols, *(one.symbol for one in added)]
         assets = assets_of(name) if name else recording.assets
         symbol = name if name in known else "".join(assets) if assets else name or recording.symbol or ""
         if symbol not in known and not name and assets is None and len(wanted or known) == 1:
@@ -174,13 +184,14 @@ def _recordings(
                     f"{(known or ['SYMBOL'])[0]}={file}" + (", or a new one, as in XRP/ETH=" if may_add else "")
                 )
             try:
-                instruments.append(for_prices(symbol, *assets, recording.first_price, recording.decimals))
-            except InvalidCommandError as error:
+                rules = for_prices(symbol, *assets, recording.first_price, recording.decimals)
+                added[instrument_of(rules)] = rules
+            except (InvalidCommandError, ArithmeticError, ValueError) as error:
                 raise ConfigError(f"{file} cannot be played as {symbol[:40]!r} ({error}); give SYMBOL=FILE") from error
         if symbol in recordings:
             raise ConfigError(f"two files of --prices are for {symbol}; join them into one, or name another symbol")
         recordings[symbol] = recording
-    return recordings
+    return recordings, added
 
 
 def _check_pairs(pairs: dict[str, Pair], recordings: dict[str, Recording]) -> None:

@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from raftbook.cluster.config.binance_rules import parse_rules
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import RaftbookError
 from raftbook.sandbox.beginning import write_beginning
@@ -45,7 +46,21 @@ def test_binances_symbols_get_decimals_that_fit(plan):
     assert {asset.asset: asset.decimals for asset in config.assets} == {"SHIB": 4, "USDT": 8, "BTC": 9, "NEW": 8}
     shib, new = config.instruments
     assert (shib.price_decimals, shib.quantity_decimals, new.price_decimals, new.quantity_decimals) == (8, 0, 7, 2)
-    assert (shib.min_notional, shib.price_band) == (Number(1, 0), Number(2000, 2))
+    assert (shib.min_notional, shib.price_band) == (Number(1, 0), Number(5000, 2))
+
+
+@pytest.mark.parametrize(
+    ("options", "counts"),
+    [
+        ({"symbols": ("ETHBTC",)}, {"ETHBTC": 11}),
+        ({"prices": ("XRP_ETH-1m.csv",), "symbols": ("XRPETH",)}, {"XRPETH": 11}),
+        ({"exchange_info": "info.json"}, {"SHIBUSDT": 4, "NEWBTC": 4}),
+        ({"config": "spot"}, {}),
+    ],
+)
+def test_the_nodes_get_the_filters_of_each_symbol_that_is_like_binances(plan, options, counts):
+    rules = parse_rules(plan(**options).config.binance.exchange_info)
+    assert {one.symbol: len(one.filters) for one in rules.symbols} == counts
 
 
 def test_recorded_prices_bring_their_own_symbol(plan):

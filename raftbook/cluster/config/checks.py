@@ -6,8 +6,12 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Final
 
+import msgspec
+
+from raftbook.cluster.config.binance_rules import parse_rules
 from raftbook.cluster.config.cluster import (
     Address,
+    BinanceConfig,
     Config,
     LimitsConfig,
     NodeConfig,
@@ -50,6 +54,16 @@ def check_limits(limits: LimitsConfig, table: Table) -> None:
                 f"{table.where(smaller)}: {value} is more than {larger}, which is {bound}; lower {smaller} "
                 f"or raise {larger}"
             )
+
+
+def check_binance(binance: BinanceConfig, table: Table) -> None:
+    if binance.exchange_info is not None:
+        try:
+            parse_rules(binance.exchange_info)
+        except msgspec.MsgspecError as error:
+            raise ConfigError(
+                f"{table.where('exchange_info')}: {error}; give Binance's answer to /api/v3/exchangeInfo as it is"
+            ) from error
 
 
 def check_raft(raft: RaftConfig, table: Table) -> None:

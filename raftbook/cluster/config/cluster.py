@@ -227,6 +227,10 @@ class BinanceConfig(Struct, frozen=True, kw_only=True):
     # It needs feature level 4.
     strict: bool = False
 
+    # `raftbook sandbox` sets this to an answer of Binance's `exchangeInfo`, as JSON. A node then lists and enforces its
+    # filters, and is [as exact as a sandbox](../binance/index.md#in-a-sandbox). That makes this API slower.
+    exchange_info: Annotated[str | None, Meta(description="a text with JSON", examples=['{"symbols": []}'])] = None
+
 
 class FixConfig(Struct, frozen=True, kw_only=True):
     """A FIX 4.4 acceptor, on each node that has a `fix_address`."""

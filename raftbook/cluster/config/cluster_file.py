@@ -25,6 +25,7 @@ from msgspec import Struct
 
 from raftbook.cluster.config.checks import (
     PATH_KEYS,
+    check_binance,
     check_founding,
     check_limits,
     check_nodes,
@@ -85,6 +86,7 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     security, security_table = single["security"]
     check_limits(*single["limits"])
     check_raft(*single["raft"])
+    check_binance(*single["binance"])
     check_security(security, security_table, len(nodes))
     check_nodes(nodes, security, file)
     check_founding([*chain.from_iterable(founding.values())])

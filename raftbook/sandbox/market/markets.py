@@ -7,11 +7,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal
 from typing import Final, NamedTuple
 
+from raftbook.cluster.config.binance_rules import PRECISION, Filter, SymbolRules
 from raftbook.errors import ConfigError
 from raftbook.formats.json import command_from_fields
+from raftbook.formats.json.numbers import number_text
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.records import AssetRecord
-from raftbook.vocabulary.types import MAX_INTEGER, Number
+from raftbook.vocabulary.types import HUNDRED_PERCENT, MAX_INTEGER, MOST_PERCENT, PERCENT_DECIMALS, Number
 
 Values = Mapping[str, float]
 """What one unit of each asset is worth, in dollars."""
@@ -21,7 +23,10 @@ PLAY_DOLLARS: Final = 100_000
 _SUPPLY_DOLLARS: Final = 10**10
 """This value of each asset should fit 64 bits."""
 _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
-_USUAL_DECIMALS: Final = 8
+_NO_LIMIT: Final = Decimal(9_000_000_000)
+"""The upper limits of a symbol for recorded prices. Some clients cannot read larger numbers."""
+_MOST_DIGITS: Final = 5
+"""However cheap such a symbol is, one order can be worth 10**5 of its quote asset."""
 _USUAL_TICKS: Final = 10_000
 """The first price, in ticks, of an asset that `_KNOWN` lacks."""
 
@@ -81,38 +86,107 @@ def _decimals_of(step: Decimal) -> int:
     return max(0, -int(step.as_tuple().exponent))
 
 
-USUAL_LIMITS: Final = {"price_band": "80", "max_open_orders": 200}
-"""Binance refuses prices below a fifth of the market's."""
+def instrument_of(rules: SymbolRules) -> AddInstrument:
+    """The instrument accepts all that the rules allow. Raises InvalidCommandError, ArithmeticError or ValueError."""
+    lots, notional = rules.filter("LOT_SIZE"), rules.filter("NOTIONAL", "MIN_NOTIONAL")
+    tick, lot = rules.filter("PRICE_FILTER").tick_size, lots.step_size
+    if not tick or not lot:
+        raise ValueError("it has no tickSize or no stepSize")
+    limits: dict[str, object] = {"max_open_orders": rules.filter("MAX_NUM_ORDERS").max_num_orders}
+    for name, limit, step, rounding in (
+        ("min_quantity", lots.min_qty, lot, "ROUND_CEILING"),
+        ("max_quantity", lots.max_qty, lot, "ROUND_FLOOR"),
+        ("min_notional", notional.min_notional, tick * lot, "ROUND_CEILING"),
+        ("max_notional", notional.max_notional, tick * lot, "ROUND_FLOOR"),
+    ):
+        # No order can reach a limit beyond 64 bits.
+        if limit and limit.scaleb(_decimals_of(step.normalize())) <= MAX_INTEGER:
+            limits[name] = f"{((limit / step).to_integral_value(rounding) * step).normalize():f}"
+    band = rules.filter("PERCENT_PRICE_BY_SIDE", "PERCENT_PRICE")
+    # A band is as wide above as below, so it gets the widest of Binance's sides. The door checks each side.
+    ups = (band.multiplier_up, band.bid_multiplier_up, band.ask_multiplier_up)
+    downs = (band.multiplier_down, band.bid_multiplier_down, band.ask_multiplier_down)
+    if widths := [abs(multiplier - 1) for multiplier in (*ups, *downs) if multiplier]:
+        units = min(math.ceil(max(widths) * HUNDRED_PERCENT), MOST_PERCENT)
+        limits["price_band"] = number_text(Number(units, PERCENT_DECIMALS))
+    return like_binance(rules.symbol, rules.base_asset, rules.quote_asset, tick, lot, **limits)
 
 
-def usual_instruments() -> list[AddInstrument]:
+class _Limits(NamedTuple):
+    """The numbers in which Binance's usual symbols differ."""
+
+    tick: Decimal
+    lot: Decimal
+    max_price: Decimal
+    max_quantity: Decimal
+    max_market_quantity: Decimal
+    min_notional: Decimal
+    max_notional: Decimal
+
+
+def _rules_of(symbol: str, base: str, quote: str, limits: _Limits) -> SymbolRules:
+    """The filters that Binance gives most symbols, in its order."""
+    tick, lot, zero, up, down = limits.tick, limits.lot, Decimal(0), Decimal(5), Decimal("0.2")
+    filters = (
+        Filter("PRICE_FILTER", min_price=tick, max_price=limits.max_price, tick_size=tick),
+        Filter("LOT_SIZE", min_qty=lot, max_qty=limits.max_quantity, step_size=lot),
+        Filter("ICEBERG_PARTS", limit=100),
+        Filter("MARKET_LOT_SIZE", min_qty=zero, max_qty=limits.max_market_quantity, step_size=zero),
+        Filter(
+            "TRAILING_DELTA",
+            min_trailing_above_delta=10,
+            max_trailing_above_delta=2_000,
+            min_trailing_below_delta=10,
+            max_trailing_below_delta=2_000,
+        ),
+        Filter(
+            "PERCENT_PRICE_BY_SIDE",
+            bid_multiplier_up=up,
+            bid_multiplier_down=down,
+            ask_multiplier_up=up,
+            ask_multiplier_down=down,
+            avg_price_mins=5,
+        ),
+        Filter(
+            "NOTIONAL",
+            min_notional=limits.min_notional,
+            apply_min_to_market=True,
+            max_notional=limits.max_notional,
+            apply_max_to_market=False,
+            avg_price_mins=5,
+        ),
+        Filter("MAX_NUM_ORDERS", max_num_orders=200),
+        Filter("MAX_NUM_ORDER_LISTS", max_num_order_lists=20),
+        Filter("MAX_NUM_ALGO_ORDERS", max_num_algo_orders=5),
+        Filter("MAX_NUM_ORDER_AMENDS", max_num_order_amends=10),
+    )
+    return SymbolRules(symbol, base, quote, filters, quote_asset_precision=max(PRECISION, _decimals_of(tick)))
+
+
+def usual_rules() -> list[SymbolRules]:
     return [
-        like_binance(
-            base + quote,
-            base,
-            quote,
-            Decimal(tick),
-            Decimal(lot),
-            max_quantity=max_quantity,
-            min_notional=min_notional,
-            max_notional="9000000",
-            **USUAL_LIMITS,
-        )
-        for base, quote, tick, lot, max_quantity, min_notional in (
-            ("BTC", "USDT", "0.01", "0.00001", "9000", "5"),
-            ("ETH", "USDT", "0.01", "0.0001", "9000", "5"),
-            ("ETH", "BTC", "0.00001", "0.0001", "100000", "0.0001"),
+        _rules_of(base + quote, base, quote, _Limits(*map(Decimal, limits)))
+        for base, quote, *limits in (
+            ("BTC", "USDT", "0.01", "0.00001", "1000000", "9000", "100", "5", "9000000"),
+            ("ETH", "USDT", "0.01", "0.0001", "1000000", "9000", "2000", "5", "9000000"),
+            ("ETH", "BTC", "0.00001", "0.0001", "922327", "100000", "2000", "0.0001", "9000000"),
         )
     ]
 
 
-def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimals: int) -> AddInstrument:
-    """An instrument for recorded prices with so many decimals. A lot is worth a dollar at most."""
+def usual_instruments() -> list[AddInstrument]:
+    return [*map(instrument_of, usual_rules())]
+
+
+def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimals: int) -> SymbolRules:
+    """A symbol for recorded prices with so many decimals. A lot is worth a dollar at most."""
     tick = Decimal(10) ** max(min(-decimals, first_price.adjusted() - 3), first_price.adjusted() - 7)
     quote_value = _KNOWN.get(quote, 1.0)
     lot = Decimal(10) ** min(0, math.floor(-math.log10(float(first_price) * quote_value)))
     least = Decimal(10) ** math.floor(-math.log10(quote_value) + 0.5)
-    return like_binance(symbol, base, quote, tick, lot, min_notional=f"{max(least, tick * lot):f}", **USUAL_LIMITS)
+    most = max(_NO_LIMIT, Decimal(10) ** (_MOST_DIGITS - first_price.adjusted()))
+    limits = _Limits(tick, lot, max(_NO_LIMIT, 100 * first_price), most, most, max(least, tick * lot), _NO_LIMIT)
+    return _rules_of(symbol, base, quote, limits)
 
 
 def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[str, float]:
@@ -147,7 +221,7 @@ def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapp
 def assets_for(instruments: Sequence[AddInstrument], values: Values) -> tuple[AddAsset, ...]:
     """Each asset gets eight decimals: more if a tick times a lot needs them, and fewer if it is very cheap."""
     decimals = {
-        asset: max(0, min(_USUAL_DECIMALS, math.floor(math.log10(MAX_INTEGER * value / _SUPPLY_DOLLARS))))
+        asset: max(0, min(PRECISION, math.floor(math.log10(MAX_INTEGER * value / _SUPPLY_DOLLARS))))
         for asset, value in values.items()
     }
     for one in instruments:

@@ -44,7 +44,7 @@ def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, progra
             assert told == {"url": url, "urls": [url], "fix_address": fix, "fix_addresses": [fix], "seed": 7}
             assert told["url"].startswith("http://127.0.0.1:")
             bot = program_at(told["url"])
-            wait_for(lambda: bot.prices() != {"BTCUSDT": "60000.00"})
+            wait_for(lambda: bot.prices() != {"BTCUSDT": "60000.00000000"})
         finally:
             process.send_signal(ending)
     wait_for(lambda: refuses(told["url"]))
@@ -86,7 +86,7 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
     with Sandbox(nodes=3, symbols="BTCUSDT") as sandbox:
         bots = dict(zip(("n1", "n2", "n3"), map(program_at, sandbox.urls), strict=True))
         bots["n3"].http.post("/sandbox/price", json={"symbol": "BTCUSDT", "price": "59000"})
-        assert [bot.prices() for bot in bots.values()] == [{"BTCUSDT": "59000.00"}] * 3
+        assert [bot.prices() for bot in bots.values()] == [{"BTCUSDT": "59000.00000000"}] * 3
         sandbox.fail("ban")
         assert [bots[node].rest().status_code for node in ("n2", "n3")] == [418, 200]
         for asks_leader in (True, False):
@@ -103,7 +103,7 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
         wait_for(lambda: [len(bot.open_orders()) for bot in bots.values()] == [1, 1, 1])
         sandbox.fail("kill_leader", seconds=600)
         sandbox.reset()
-        assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00"}, [])] * 3
+        assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00000000"}, [])] * 3
 
         # A reset that comes while the leader is being killed.
         leader = bots["n1"].http.get("/v1/node").json()["leader"]

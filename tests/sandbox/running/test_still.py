@@ -15,7 +15,7 @@ from tests.support.fix_text import stamp, texts_of, wire
 
 pytestmark = pytest.mark.xdist_group("still sandbox")
 
-FIRST_PRICES = {"BTCUSDT": "60000.00", "ETHUSDT": "3000.00", "ETHBTC": "0.05000"}
+FIRST_PRICES = {"BTCUSDT": "60000.00000000", "ETHUSDT": "3000.00000000", "ETHBTC": "0.05000000"}
 PLAY_MONEY = {"USDT": 100_000, "BTC": 1.7, "ETH": 33}
 
 
@@ -86,14 +86,14 @@ def test_a_crash_fills_a_stop_near_its_price_and_cross_rates_follow(sandbox, bot
     bot.order("SELL", "STOP_LOSS_LIMIT", quantity="0.5", stopPrice="57000", price="56900", timeInForce="GTC")
     sandbox.set_price("BTC/USDT", 54_000)
     assert bot.open_orders() == []
-    assert bot.prices() == {"BTCUSDT": "54000.00", "ETHUSDT": "3000.00", "ETHBTC": "0.05556"}
+    assert bot.prices() == {"BTCUSDT": "54000.00000000", "ETHUSDT": "3000.00000000", "ETHBTC": "0.05556000"}
 
 
 def test_a_move_over_time_has_several_steps(sandbox, bot):
     before = bot.http.get("/api/v3/trades", params={"symbol": "ETHUSDT", "limit": 1}).json()[0]
     sandbox.set_price("ETHUSDT", "3100.01", over_s=0.6)
     after = bot.http.get("/api/v3/trades", params={"symbol": "ETHUSDT", "limit": 1}).json()[0]
-    assert after["price"] == "3100.01"
+    assert after["price"] == "3100.01000000"
     assert after["id"] > before["id"]
 
 

@@ -26,6 +26,7 @@ from raftbook.serving.desk.order_pasts import KnownOrder, best_known_parts
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common import shapes
 from raftbook.serving.doors.binance.common.calls import is_listed
+from raftbook.serving.doors.binance.common.keys import id_of_cancel
 from raftbook.serving.doors.binance.common.list_shapes import list_event
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS, notional
 from raftbook.serving.server.formats.slices import Packed, Slices
@@ -65,12 +66,18 @@ class AccountEvents:
     Each message is made once and in its order, since it follows from the orders as they were before it.
     """
 
-    def __init__(self, account: str, subscription_id: int, on_gap: Callable[[], None]) -> None:
-        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be told."""
+    def __init__(
+        self, account: str, subscription_id: int, on_gap: Callable[[], None], *, names_cancels: bool = False
+    ) -> None:
+        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be told.
+
+        With `names_cancels`, a cancel has a client order id of its own.
+        """
         self.account = account
         self.key = ("account_events", account, str(id(self)))
         self._subscription_id = subscription_id
         self._on_gap = on_gap
+        self._names_cancels = names_cancels
         self._orders: dict[int, KnownOrder] = {}
         self._lists: dict[int, list[OrderState]] = {}
         """Only the names of their orders count. They have those that have ended too."""
@@ -214,6 +221,8 @@ class AccountEvents:
                 known, fields = known.after(match), self._match_to_json(match, order_id, instrument)
             self._keep(known)
             if (execution := _execution_of(event, known)) is not None:
+                if execution == "CANCELED" and self._names_cancels:
+                    fields["c"] = id_of_cancel(event.order.list_id or order_id)
                 yield _report_to_json(execution, known, event, instrument) | fields
             yield from self._end_of_list(event.order, event.timestamp)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Final, NamedTuple
 from urllib.parse import unquote
 
@@ -18,8 +19,10 @@ from raftbook.serving.desk.feeds.delivery import MessageChannel
 from raftbook.serving.desk.node_desk import NodeVisit
 from raftbook.serving.desk.request import Request
 from raftbook.serving.doors.binance.common.backend import Backend
+from raftbook.serving.doors.binance.common.decimals import decimals_in, with_decimals
 from raftbook.serving.doors.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
-from raftbook.serving.doors.binance.common.time_unit import channel_in_microseconds, in_microseconds, wants_microseconds
+from raftbook.serving.doors.binance.common.time_unit import in_microseconds, wants_microseconds
+from raftbook.serving.doors.binance.converted_channel import converted
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.session import Session
 from raftbook.serving.server.conversation import Socket
@@ -85,7 +88,12 @@ class MessageSession(Session):
         self._outlet.say(in_microseconds(message) if self._has_microseconds else message)
 
     def _follow(self, place: Place, channel: MessageChannel, options: SubscriptionOptions) -> None:
-        self._visit.follow(place, channel_in_microseconds(channel) if self._has_microseconds else channel, options)
+        if self._backend.rules is not None:
+            decimals = decimals_in(self._backend.reads.state)
+            channel = converted(channel, partial(with_decimals, decimals=decimals), f"{decimals} decimals")
+        if self._has_microseconds:
+            channel = converted(channel, in_microseconds, "microseconds")
+        self._visit.follow(place, channel, options)
 
     def _answer_commands(self, requests: Sequence[Request]) -> None:
         """Only a session that enters commands gets answers."""

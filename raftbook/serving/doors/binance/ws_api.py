@@ -23,7 +23,17 @@ from raftbook.serving.desk.request import Request
 from raftbook.serving.doors.binance.account_events import AccountEvents
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
-from raftbook.serving.doors.binance.common.errors import MALFORMED, UNREAD, UNSUPPORTED, BinanceError
+from raftbook.serving.doors.binance.common.errors import (
+    MALFORMED,
+    NOT_SUBSCRIBED,
+    REFUSED_KEY,
+    SUBSCRIBED,
+    UNAUTHORIZED,
+    UNREAD,
+    UNSUPPORTED,
+    BinanceError,
+)
+from raftbook.serving.doors.binance.common.keys import is_hmac
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.websocket import Message, MessageSession, Options
 from raftbook.serving.doors.binance.ws_requests import (
@@ -130,6 +140,8 @@ class ApiSession(MessageSession):
         known = request or own
         if known is None:
             raise BinanceError(UNSUPPORTED)
+        if self._backend.rules is not None:
+            self._check_logon(method, given)
         signer = self._requests.signer(caller, given, known.role, self._backend.reads.log_time_now)
         if request is not None:
             if request.method == "GET":
@@ -143,6 +155,13 @@ class ApiSession(MessageSession):
         if not given.keys() <= {own.parameter}:
             raise BinanceError(UNREAD)
         return await own.handle(self, signer, given.get(own.parameter)), None
+
+    def _check_logon(self, method: str, given: dict[str, str]) -> None:
+        """At Binance, only an Ed25519 key can log on, and a signature does not replace the logon."""
+        if method == "session.logon" and is_hmac(given.get("signature", "")):
+            raise BinanceError(REFUSED_KEY)
+        if method == "userDataStream.subscribe" and self._requests.key is None:
+            raise BinanceError(UNAUTHORIZED)
 
     async def _submit(self, caller: Caller, command: Command) -> Report:
         if not self._socket.is_open:
@@ -190,9 +209,11 @@ class ApiSession(MessageSession):
     async def subscribe(self, signer: Signer | None, _: str | None, *, is_by_logon: bool = False) -> Json:
         """An account has one subscription. Its first event comes after this answer."""
         assert signer is not None
-        reads, socket = self._backend.reads, self._socket
+        reads, socket, has_rules = self._backend.reads, self._socket, self._backend.rules is not None
         for subscription_id, known in self._listening.items():
             if known.events.account == signer.account:
+                if has_rules:
+                    raise BinanceError(SUBSCRIBED)
                 return {"subscriptionId": subscription_id}
         self._visit.check_room(len(self._listening))
 
@@ -202,7 +223,7 @@ class ApiSession(MessageSession):
 
         subscription_id = self._subscription_count
         self._subscription_count += 1
-        events = AccountEvents(signer.account, subscription_id, start_again)
+        events = AccountEvents(signer.account, subscription_id, start_again, names_cancels=has_rules)
         self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
         index = await events.begin(reads, self._backend.desk.slices, self._visit.caller.name)
 
@@ -220,6 +241,8 @@ class ApiSession(MessageSession):
             ended = [*self._listening] if subscription_id is None else [NUMBER.read(subscription_id)]
         except ValueError:
             raise BinanceError(MALFORMED, "subscriptionId") from None
+        if self._backend.rules is not None and not self._listening.keys() >= {*ended}:
+            raise BinanceError(NOT_SUBSCRIBED)
         for number in ended:
             self._stop(number)
         return {}

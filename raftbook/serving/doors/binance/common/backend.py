@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
-from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit
+from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit, rules_of
+from raftbook.serving.doors.binance.common.decimals import decimals_in, with_decimals
+from raftbook.serving.doors.binance.common.forms import check_forms
 from raftbook.serving.doors.binance.common.keys import Signatures
 from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
@@ -19,8 +21,11 @@ class Backend:
         self.reads = desk.reads
         self.keys = Signatures(desk)
         self.limits = limits
+        self.rules = rules_of(desk.reads)
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
+        if self.rules is not None:
+            check_forms(request, given, self.rules, decimals_in(self.reads.state))
         return Call(self.desk, caller, request.read(given), self.limits, signer)
 
     async def answer(
@@ -37,4 +42,6 @@ class Backend:
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await request.handle(call)
+        if self.rules is not None:
+            document = with_decimals(document, decimals_in(self.reads.state))
         return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TypeVar, final
 
 import msgspec
 
+from raftbook.cluster.config.binance_rules import Rules, SymbolRules, cached_rules
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.queries import State
 from raftbook.queries.venue import instruments_of
@@ -87,6 +88,16 @@ class Call:
         return self.desk.reads.config.binance.strict
 
     @property
+    def rules(self) -> Rules | None:
+        return rules_of(self.desk.reads)
+
+    @property
+    def symbol_rules(self) -> SymbolRules | None:
+        """The rules of the parameter `symbol`, if it has any."""
+        rules = self.rules
+        return None if rules is None else rules.of(self.values["symbol"])
+
+    @property
     def known_signer(self) -> Signer:
         """Of a request that needs a key."""
         assert self.signer is not None, "the request is declared without a role"
@@ -108,6 +119,12 @@ class Call:
         return instrument
 
 
+def rules_of(reads: Reads) -> Rules | None:
+    """Those of `[binance] exchange_info`. With them, a node is as exact as Binance in all requests and answers."""
+    text = reads.config.binance.exchange_info
+    return None if text is None else cached_rules(text)
+
+
 def no_such_symbol(stale_since: int | None) -> BinanceError:
     """Clients give up after "Invalid symbol". So a node that may be behind its cluster tells them to try again."""
     return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
@@ -123,12 +140,16 @@ Handler = Callable[[Call], Awaitable[object]]
 
 
 class Parameter(NamedTuple):
-    """`read` makes the value of a text. If it raises ValueError, the request is answered with `fault`."""
+    """`read` makes the value of a text. If it raises ValueError, the request is answered with `fault`.
+
+    `form` is the pattern that Binance demands of the text. Only a node with rules demands it too.
+    """
 
     read: Callable[[str], Any]
     default: Any = None
     is_required: bool = False
     fault: Fault = MALFORMED
+    form: str = ""
 
 
 @final
@@ -138,7 +159,7 @@ class Request:
     `role` is what the key that signs it must have at least. Public requests have none.
     """
 
-    __slots__ = ("_defaults", "_parameters", "_required", "handle", "method", "name", "path", "role")
+    __slots__ = ("_defaults", "_required", "handle", "method", "name", "parameters", "path", "role")
 
     def __init__(
         self, http: str, name: str, handle: Handler, role: Role | None = None, /, **parameters: Parameter
@@ -147,7 +168,7 @@ class Request:
         self.name = name
         self.handle = handle
         self.role = role
-        self._parameters = parameters
+        self.parameters = parameters
         self._defaults = {name: parameter.default for name, parameter in parameters.items()}
         self._required = [name for name, parameter in parameters.items() if parameter.is_required]
 
@@ -155,7 +176,7 @@ class Request:
         """The values of all its parameters. Raises BinanceError for what is unknown, missing or malformed."""
         values = self._defaults.copy()
         for name, text in given.items():
-            parameter = self._parameters.get(name)
+            parameter = self.parameters.get(name)
             if parameter is None:
                 raise BinanceError(UNREAD)
             try:
@@ -169,6 +190,9 @@ class Request:
 
 
 # --- Values -----------------------------------------------------------------------------------------------------------
+
+WHOLE_FORM: Final = "^[0-9]{1,20}$"
+DECIMAL_FORM: Final = r"^([0-9]{1,20})(\.[0-9]{1,20})?$"
 
 
 def _text(text: str) -> str:
@@ -247,7 +271,7 @@ def up_to(most: int, default: int) -> Parameter:
             raise ValueError
         return min(count, most)
 
-    return Parameter(read, default)
+    return Parameter(read, default, form=WHOLE_FORM)
 
 
 def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
@@ -265,7 +289,7 @@ TEXT: Final = Parameter(_text)
 TEXTS: Final = Parameter(_texts)
 REQUIRED: Final = TEXT._replace(is_required=True)
 FLAG: Final = Parameter(word_of({"true": True, "false": False}))
-NUMBER: Final = Parameter(whole_number)
-AMOUNT: Final = Parameter(number)
-START_TIME: Final = Parameter(_first_time)
-END_TIME: Final = Parameter(_last_time)
+NUMBER: Final = Parameter(whole_number, form=WHOLE_FORM)
+AMOUNT: Final = Parameter(number, form=DECIMAL_FORM)
+START_TIME: Final = Parameter(_first_time, form=WHOLE_FORM)
+END_TIME: Final = Parameter(_last_time, form=WHOLE_FORM)

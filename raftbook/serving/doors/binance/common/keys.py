@@ -16,13 +16,15 @@ from raftbook.security.hmac_secrets import is_signed, secret_of
 from raftbook.security.signing import verify_bytes
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
-from raftbook.serving.doors.binance.common.calls import Signer, number, read_time
+from raftbook.serving.doors.binance.common.calls import Signer, number, read_time, rules_of
 from raftbook.serving.doors.binance.common.errors import (
     BAD_KEY,
     EARLY,
     LATE,
+    LONG_WINDOW,
     MALFORMED,
     REFUSED_KEY,
+    TOO_PRECISE,
     UNAVAILABLE,
     WRONG_SIGNATURE,
     BinanceError,
@@ -108,7 +110,7 @@ class Signatures:
         given.pop("signature", None)
         given.pop("apiKey", None)
         window = given.pop("recvWindow", None)
-        window_ns = _read_window(window)
+        window_ns = _WINDOW_NS if window is None else self._read_window(window)
         text = given.pop("timestamp", None)
         if text is None:
             return now, None if window is None else now + window_ns
@@ -122,10 +124,24 @@ class Signatures:
             raise BinanceError(LATE)
         return timestamp, timestamp + window_ns
 
+    def _read_window(self, text: str) -> int:
+        """`recvWindow` in ns. It is in milliseconds, and Binance reads it to the microsecond."""
+        try:
+            window_ns = number(text).to_units(_MILLISECOND_DECIMALS)
+        except ValueError:
+            window_ns = None
+        if window_ns is None:
+            raise BinanceError(MALFORMED, "recvWindow")
+        if window_ns > _LONGEST_WINDOW_NS:
+            raise BinanceError(MALFORMED if rules_of(self._desk.reads) is None else LONG_WINDOW, "recvWindow")
+        if window_ns % 1_000 and rules_of(self._desk.reads) is not None:
+            raise BinanceError(TOO_PRECISE, "recvWindow")
+        return window_ns
+
     def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
         """The bytes of the signature, which is valid."""
         master = self._desk.hmac_master
-        if _HMAC.fullmatch(signature) is not None:
+        if is_hmac(signature):
             if master is not None and is_signed(secret_of(master, record), signature, signed):
                 return bytes.fromhex(signature)
             raise BinanceError(WRONG_SIGNATURE)
@@ -144,6 +160,15 @@ def id_made_of(data: bytes) -> str:
     return urlsafe_b64encode(sha256(data).digest())[:22].decode()
 
 
+def id_of_cancel(order_id: int) -> str:
+    """The id of a cancel that the client has not named. It is made of the id of the order, so events know it too."""
+    return id_made_of(b"cancel %d" % order_id)
+
+
+def is_hmac(signature: str) -> bool:
+    return _HMAC.fullmatch(signature) is not None
+
+
 def _has_unnamed_order(given: dict[str, str]) -> bool:
     """A list counts as one."""
     return "newClientOrderId" not in given and ("side" in given or "workingSide" in given)
@@ -159,16 +184,3 @@ def _signed_in(
     if record is not None:
         caller.sign_in(record)
     return Signer(caller, key if record is None else record.accounts[0], times[0], times[1], order_id)
-
-
-def _read_window(text: str | None) -> int:
-    """`recvWindow` in ns. It is in milliseconds."""
-    if text is None:
-        return _WINDOW_NS
-    try:
-        window_ns = number(text).to_units(_MILLISECOND_DECIMALS)
-    except ValueError:
-        window_ns = None
-    if window_ns is None or window_ns > _LONGEST_WINDOW_NS:
-        raise BinanceError(MALFORMED, "recvWindow")
-    return window_ns

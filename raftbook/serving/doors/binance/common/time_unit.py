@@ -6,16 +6,12 @@ and finds its times by the names of their fields. So a time has whole millisecon
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import lru_cache
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final
 
 import msgspec
 
-from raftbook.records.feed import Feed
-from raftbook.records.feed.feed import FeedEntry
-from raftbook.records.feed.symbol_feed import FeedUpdate
-from raftbook.serving.desk.feeds.delivery import EntryChannel, MessageChannel, UpdateChannel
 from raftbook.serving.doors.binance.common.errors import INVALID_TIME_UNIT, BinanceError
 from raftbook.serving.doors.binance.common.market_shapes import Kline
 from raftbook.serving.server.formats.slices import Items
@@ -77,45 +73,3 @@ def _is_time(name: str) -> bool:
 def _end_of(millisecond: int) -> int:
     """Its last microsecond."""
     return (millisecond + 1) * _MILLISECOND - 1
-
-
-def channel_in_microseconds(channel: MessageChannel) -> MessageChannel:
-    if isinstance(channel, UpdateChannel):
-        return _UpdatesInMicroseconds(channel)
-    return _EntriesInMicroseconds(channel) if isinstance(channel, EntryChannel) else _InMicroseconds(channel)
-
-
-class _InMicroseconds:
-    """A channel of `Delivery` with the messages of another. They are converted once for all who read it."""
-
-    def __init__(self, channel: MessageChannel) -> None:
-        self._channel = channel
-        self.key = (*channel.key, "microseconds")
-
-    def head(self, feed: Feed) -> int:
-        return self._channel.head(feed)
-
-    def size(self, _: Feed) -> int:
-        return 0
-
-    def snapshot(self, _: Feed) -> NoReturn:
-        raise AssertionError("the channels of this API have messages after every position")
-
-    def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
-        messages = self._channel.messages_after(feed, position)
-        return None if messages is None else [*map(in_microseconds, messages)]
-
-
-class _EntriesInMicroseconds(_InMicroseconds):
-    def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
-        return [*map(in_microseconds, cast("EntryChannel", self._channel).messages_of_entries(feed, position, entries))]
-
-
-class _UpdatesInMicroseconds(_InMicroseconds):
-    @property
-    def symbol(self) -> str:
-        return cast("UpdateChannel", self._channel).symbol
-
-    def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
-        messages = cast("UpdateChannel", self._channel).messages_of_updates(feed, position, updates)
-        return [*map(in_microseconds, messages)]

@@ -18,6 +18,7 @@ from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.market import find_trades, named_instruments
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
+from raftbook.serving.doors.binance.rules.listing import exchange_filters
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
@@ -158,14 +159,12 @@ def signer_fees(call: Call, instrument: Instrument) -> FeeRates:
 
 async def filters(call: Call) -> Json:
     """The filters of a symbol. All accounts have the same ones."""
-    has_trailing = feature_level_of(call.reads.state) >= LEVEL
-    return {
-        "exchangeFilters": [],
-        "symbolFilters": market_shapes.filters_to_json(
-            call.instrument(), has_trailing=has_trailing, is_strict=call.is_strict
-        ),
-        "assetFilters": [],
-    }
+    if (own := call.symbol_rules) is not None:
+        listed = [one.to_json() for one in own.filters]
+    else:
+        has_trailing = feature_level_of(call.reads.state) >= LEVEL
+        listed = market_shapes.filters_to_json(call.instrument(), has_trailing=has_trailing, is_strict=call.is_strict)
+    return {"exchangeFilters": exchange_filters(call.rules), "symbolFilters": listed, "assetFilters": []}
 
 
 async def order_counts(call: Call) -> list[Json]:

@@ -15,6 +15,7 @@ from raftbook.serving.desk.list_pasts import best_known_lists
 from raftbook.serving.desk.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.serving.doors.binance.common.keys import id_of_cancel
 from raftbook.serving.doors.binance.handlers.account import fills
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
@@ -73,6 +74,11 @@ async def copied_documents(
         raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
 
 
+def name_of_cancel(call: Call, name: str | None, order_id: int) -> str | None:
+    """The client order id that the answer to a cancel shows. None stands for that of the order."""
+    return id_of_cancel(order_id) if name is None and call.rules is not None else name
+
+
 async def canceled_documents(call: Call, execution: Execution, name: str | None) -> Items:
     """One for each single order and each list that the execution has canceled. `name` is that of the cancel."""
     reads, time = call.reads, execution.timestamp
@@ -90,7 +96,8 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
         group = sorted(group, key=lambda order: order.order_id)
         canceled = [pasts.get(order.order_id) or KnownOrder(order) for order in group]
         instrument = instruments_of(state)[group[0].symbol]
-        reports = [shapes.canceled_to_json(known, name, time, instrument) for known in canceled]
+        own_name = name_of_cancel(call, name, group[0].list_id or group[0].order_id)
+        reports = [shapes.canceled_to_json(known, own_name, time, instrument) for known in canceled]
         if (list_id := group[0].list_id) is None:
             return reports[0]
         document = list_shapes.list_to_json(lists.get(list_id, canceled))

@@ -29,6 +29,7 @@ from raftbook.serving.doors.binance.handlers.new_lists import Form, Names, new_l
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, below_level
 from raftbook.serving.doors.binance.handlers.order_reads import catch_up
 from raftbook.serving.doors.binance.handlers.orders import execute, refusal_in, submit
+from raftbook.serving.doors.binance.rules.orders import check_new
 from raftbook.vocabulary.commands import CancelOrder, NewList, NewOrder
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Execution
@@ -44,6 +45,8 @@ def placing(form: Form) -> Handler:
         command, names = new_list(call, form)
         if feature_level_of(call.reads.state) < LEVEL:
             raise below_level(call, "An order list")
+        if (rules := call.rules) is not None:
+            check_new(rules, call.reads.state, instrument, command)
         call.limits.count_orders(command.account, len(command.orders))
         if await _fault_of(call, command, instrument) is not None:
             await catch_up(call)  # This node may have been behind.

@@ -29,6 +29,7 @@ from raftbook.serving.doors.binance.common.errors import (
 )
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
+from raftbook.serving.doors.binance.rules.listing import exchange_filters, with_rules
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.records import Instrument
@@ -71,19 +72,21 @@ async def exchange_info(call: Call) -> Json:
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     has_sets = values["showPermissionSets"] is not False
-    has_lists = feature_level_of(state) >= LEVEL
+    has_lists, rules = feature_level_of(state) >= LEVEL, call.rules
 
     def write(instrument: Instrument) -> Json:
         status = statuses[instrument.symbol]
-        return market_shapes.instrument_to_json(
+        entry = market_shapes.instrument_to_json(
             instrument, status, has_permission_sets=has_sets, has_lists=has_lists, is_strict=call.is_strict
         )
+        own = None if rules is None else rules.of(instrument.symbol)
+        return entry if own is None else with_rules(entry, own)
 
     return {
         "timezone": "UTC",
         "serverTime": call.reads.log_time_now // MILLISECOND_NS,
         "rateLimits": call.limits.listed(call.caller),
-        "exchangeFilters": [],
+        "exchangeFilters": exchange_filters(rules),
         "symbols": Items(listed, write),
     }
 

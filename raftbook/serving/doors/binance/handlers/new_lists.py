@@ -13,6 +13,7 @@ from raftbook.serving.doors.binance.common.calls import Call
 from raftbook.serving.doors.binance.common.errors import (
     BOTH_LIMITS,
     BUYING_EXIT,
+    ICEBERG_NOT_GTC,
     INVALID_TYPE,
     NOT_FOR_PAIRS,
     NOT_REQUIRED,
@@ -31,7 +32,7 @@ from raftbook.serving.doors.binance.handlers.new_orders import (
     order_from,
 )
 from raftbook.vocabulary.commands import NewList, NewOrder
-from raftbook.vocabulary.types import IfReached, ListType, OrderType, Side
+from raftbook.vocabulary.types import IfReached, ListType, OrderType, Side, TimeInForce
 
 Names = Mapping[str, str]
 """What a request calls the parameters of one of its orders, by their names in a single order."""
@@ -77,6 +78,7 @@ OTOCO: Final = Form(ListType.OTOCO, (_WORKING, *_pair(*_PENDING, side="pendingSi
 OPO: Final = Form(ListType.OTO, (_WORKING, _names("pending", f"side {_STOPS}")))
 OPOCO: Final = Form(ListType.OTOCO, (_WORKING, *_pair(*_PENDING, side="pendingSide")))
 
+_RESTING: Final = (None, TimeInForce.GTC)
 _MISPLACED: Final = {
     (Side.BUY, "limit"): Fault(400, -1165, "A limit order in a buy OCO must be below."),
     (Side.SELL, "limit"): Fault(400, -1166, "A limit order in a sell OCO must be above."),
@@ -109,6 +111,9 @@ def new_list(call: Call, form: Form) -> tuple[NewList, list[Names]]:
     orders: list[NewOrder] = []
     for place, leg in enumerate(legs, 1):
         _check_terms(leg)
+        is_iceberg = leg.values["icebergQty"] is not None
+        if call.rules is not None and form is OCO and is_iceberg and leg.values["timeInForce"] not in _RESTING:
+            raise BinanceError(ICEBERG_NOT_GTC, leg.names["icebergQty"])
         client_order_id = leg.values["newClientOrderId"] or f"{name}-{place}"
         order = order_from(leg.values, signer.account, client_order_id, None, LEVEL)
         if call.is_strict:

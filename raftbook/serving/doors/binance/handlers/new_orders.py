@@ -26,6 +26,7 @@ from raftbook.serving.doors.binance.common.errors import (
 from raftbook.serving.doors.binance.common.keys import random_id
 from raftbook.serving.doors.binance.common.labels import Echo, label_of
 from raftbook.serving.doors.binance.common.shapes import PROFIT_TRIGGERS, TRAILING_DELTAS
+from raftbook.serving.doors.binance.rules.orders import check_new
 from raftbook.vocabulary.commands import NO_QUANTITY, NewOrder
 from raftbook.vocabulary.types import PERCENT_DECIMALS, IfReached, Number, OrderType, Peg, Reason, Side, TimeInForce
 
@@ -78,9 +79,12 @@ def new_order(call: Call, state: State) -> NewOrder:
         need = "The setting [binance] strict" if call.is_strict else _what_is_new(values)
         if need is not None:
             raise below_level(call, need)
+    rules = call.rules
+    if rules is not None:
+        check_new(rules, state, call.instrument_in(state), command)
     if not call.is_strict:
         return command
-    if command.price is None and command.peg is None:
+    if command.price is None and command.peg is None and call.symbol_rules is None:
         _check_notional(call, state, command)
     return _made_strict(call, command)
 

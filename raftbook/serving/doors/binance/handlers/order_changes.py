@@ -16,6 +16,7 @@ from raftbook.serving.desk.list_pasts import best_known_lists
 from raftbook.serving.desk.order_pasts import KnownOrder
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import Call
+from raftbook.serving.doors.binance.common.decimals import decimals_in, with_decimals
 from raftbook.serving.doors.binance.common.errors import (
     DUPLICATE,
     KEEPS_ITS_ID,
@@ -33,7 +34,7 @@ from raftbook.serving.doors.binance.common.errors import (
 )
 from raftbook.serving.doors.binance.handlers.answers import all_cancels, canceled_documents, reason_of_end
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, below_level, check_order, new_order
-from raftbook.serving.doors.binance.handlers.order_reads import catch_up, find_order, named_order
+from raftbook.serving.doors.binance.handlers.order_reads import amendment_count, catch_up, find_order, named_order
 from raftbook.serving.doors.binance.handlers.orders import (
     Cancellation,
     Placement,
@@ -43,6 +44,7 @@ from raftbook.serving.doors.binance.handlers.orders import (
     order_of,
     read_cancel,
 )
+from raftbook.serving.doors.binance.rules.orders import check_amendment, check_replacement
 from raftbook.serving.server.formats.slices import Items, Packed
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState
@@ -108,6 +110,8 @@ async def cancel_replace(call: Call) -> Json:
     order_id, client_order_id = values["cancelOrderId"], values["cancelOrigClientOrderId"]
     if order_id is None and client_order_id is None:
         raise BinanceError(MALFORMED, "cancelOrderId")
+    if (rules := call.symbol_rules) is not None:
+        check_replacement(rules)
     command = new_order(call, state)
     check_order(state, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
     namesake = remembered_order(state, command.client_order_id, command.account)
@@ -138,6 +142,8 @@ async def cancel_replace(call: Call) -> Json:
     }
     done = [canceled.result, placed.result].count(_DONE)
     if done < 2:
+        if call.rules is not None:
+            document = with_decimals(document, decimals_in(call.reads.state))
         raise BinanceError((REPLACED_PARTLY if done else NOT_REPLACED)._replace(data=document))
     return document
 
@@ -183,6 +189,8 @@ async def amend(call: Call) -> Json:
         raise BinanceError(KEEPS_ITS_ID)
     if _is_in_pending_opo(call.reads.state, known.order):
         raise BinanceError(PENDING_OPO)
+    if (rules := call.symbol_rules) is not None and known.order.status in LIVE_STATUSES:
+        check_amendment(rules, instrument, known.order, quantity, await amendment_count(call, known.order.order_id))
     units = quantity.to_units(instrument.quantity_decimals)
     if units is not None:
         units -= known.decrement  # Binance counts it as a part of the quantity.

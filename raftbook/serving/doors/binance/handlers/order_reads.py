@@ -31,8 +31,10 @@ from raftbook.serving.doors.binance.common.errors import (
     ARCHIVED,
     BAD_COMBINATION,
     MALFORMED,
+    OTHER_CLIENT_ORDER_ID,
     UNKNOWN_ORDER,
     BinanceError,
+    Fault,
 )
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, below_level
 from raftbook.serving.server.formats.slices import Items, Packed
@@ -51,10 +53,12 @@ async def catch_up(call: Call) -> None:
 
 
 async def order(call: Call) -> Json:
-    return shapes.known_order_to_json(await find_order(call), call.instrument())
+    has_both_ids = None not in (call.values["orderId"], call.values["origClientOrderId"])
+    fault = OTHER_CLIENT_ORDER_ID if has_both_ids and call.rules is not None else UNKNOWN_ORDER
+    return shapes.known_order_to_json(await find_order(call, fault), call.instrument())
 
 
-async def find_order(call: Call) -> KnownOrder:
+async def find_order(call: Call, if_unknown: Fault = UNKNOWN_ORDER) -> KnownOrder:
     """The order that the request names."""
     call.instrument()
     order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
@@ -64,7 +68,7 @@ async def find_order(call: Call) -> KnownOrder:
         return (await best_known(call.reads, [found]))[0]
     known = None if order_id is None else await _forgotten_order(call, order_id, client_order_id)
     if known is None:
-        raise BinanceError(UNKNOWN_ORDER)
+        raise BinanceError(if_unknown)
     return known
 
 
@@ -191,6 +195,10 @@ async def amendments(call: Call) -> list[Json]:
             if (change.sequence or 0) >= (values["fromExecutionId"] or 0):
                 found.append(shapes.amendment_to_json(change, before, quantity, instrument))
     return found[: values["limit"]]
+
+
+async def amendment_count(call: Call, order_id: int) -> int:
+    return len(_replaces(await _changes(call, order_id) or ()))
 
 
 async def prevented_matches(call: Call) -> list[Json]:

@@ -26,6 +26,7 @@ from raftbook.serving.doors.binance.handlers.answers import (
     canceled_documents,
     copied_documents,
     known_after,
+    name_of_cancel,
     placed_document,
 )
 from raftbook.serving.doors.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
@@ -95,9 +96,12 @@ class Cancellation:
     def answer(self, execution: Execution) -> bytes | None:
         """The JSON, if the exchange has canceled the order. None if it needs `answer_from_history`."""
         order = execution.order_bytes()
-        if entered_terms(self.call.reads.state, order_id_in(order)) is not None:
+        order_id = order_id_in(order)
+        if entered_terms(self.call.reads.state, order_id) is not None:
             return None
-        return canceled_text(order, self._name, execution.timestamp, self._instrument)
+        return canceled_text(
+            order, name_of_cancel(self.call, self._name, order_id), execution.timestamp, self._instrument
+        )
 
     async def answer_from_history(self, execution: Execution) -> bytes:
         """The order is not plain, or its terms have changed. An order of a list is answered with the list."""

@@ -13,6 +13,7 @@ from raftbook.serving.doors.binance.common.calls import (
     START_TIME,
     TEXT,
     TEXTS,
+    WHOLE_FORM,
     Parameter,
     Request,
     exact_number,
@@ -80,7 +81,7 @@ def _read_peg_offset(text: str) -> int:
 
 
 _KNOWN_NAME: Final = matching(CLIENT_ORDER_ID_PATTERN.pattern)
-_CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")._replace(fault=ILLEGAL_ID)
+_CLIENT_ORDER_ID: Final = matching(r"[A-Za-z0-9._:/\-]{1,36}")._replace(fault=ILLEGAL_ID, form="^[a-zA-Z0-9-_]{1,36}$")
 _RESTRICTIONS: Final = Parameter(word_of(order_changes.RESTRICTIONS), fault=INVALID_RESTRICTIONS)
 _ORDER: Final = {
     "symbol": REQUIRED,
@@ -99,8 +100,8 @@ _ORDER: Final = {
     "selfTradePreventionMode": Parameter(
         word_of({word: mode for mode, word in PREVENTIONS.items()}), fault=INVALID_PREVENTION
     ),
-    "strategyId": Parameter(exact_number),
-    "strategyType": Parameter(exact_number),
+    "strategyId": Parameter(exact_number, form=WHOLE_FORM),
+    "strategyType": Parameter(exact_number, form=WHOLE_FORM),
     "trailingDelta": Parameter(_read_delta),
     "pegPriceType": Parameter(word_of({word: peg for peg, word in PEGS.items()}), fault=INVALID_PEG),
     "pegOffsetType": matching(PEG_OFFSET_TYPE)._replace(fault=INVALID_PEG_OFFSET),

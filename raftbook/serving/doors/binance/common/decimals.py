@@ -1,0 +1,83 @@
+"""Numbers with eight decimals, as Binance writes them. Only a node with `[binance] exchange_info` does so.
+
+All answers and events are made with the decimals of their instrument or asset. `with_decimals` converts each one as it
+leaves, and finds its numbers by the names of their fields. It cuts further decimals, so no balance looks too high.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from raftbook.cluster.config.binance_rules import PRECISION
+from raftbook.queries import State
+from raftbook.queries.venue import instruments_of
+from raftbook.serving.doors.binance.common.calls import is_listed
+from raftbook.serving.doors.binance.common.market_shapes import Kline
+from raftbook.serving.server.formats.slices import Items
+
+_ENDINGS: Final = ("Price", "Qty", "Quantity", "Notional", "Size", "Volume", "Position")
+_NAMES: Final = frozenset(
+    {"price", "priceChange", "qty", "volume", "bids", "asks", "free", "locked"}
+    | {"commission", "maker", "taker", "buyer", "seller", "discount"}
+)
+_OF_EVENTS: Final[Mapping[str, frozenset[str]]] = {
+    "executionReport": frozenset([*"qpPFlzLnZYQAB", "gp", "pl", "pL", "pY"]),
+    "listStatus": frozenset(),
+    "outboundAccountPosition": frozenset("fl"),
+    "balanceUpdate": frozenset("d"),
+    "kline": frozenset("ochlvqVQ"),
+}
+"""The short names of the numbers in each event."""
+_OF_MARKETS: Final = frozenset("pqbBaAochlvwxQr")
+"""The same for all other events, and for aggregates."""
+_OF_KLINES: Final = [name for name in Kline._fields if not name.endswith(("_time", "_count", "unused"))]
+
+
+def decimals_in(state: State) -> int:
+    """Eight, unless an instrument has a finer tick or lot than Binance can have."""
+    listed = filter(is_listed, instruments_of(state).values())
+    return max([PRECISION, *(max(one.price_decimals, one.quantity_decimals) for one in listed)])
+
+
+def with_decimals(value: Any, decimals: int, short_names: frozenset[str] = _OF_MARKETS) -> Any:
+    """A copy of a document. It may have plain values, Raw JSON and Items."""
+    kind = type(value)
+    if kind is dict:
+        return _of_object(value, decimals, _OF_EVENTS.get(value.get("e"), short_names))
+    if kind is list or kind is tuple:
+        return [with_decimals(one, decimals, short_names) for one in value]
+    if kind is Items:
+        return Items(value.values, lambda one: with_decimals(value.write(one), decimals))
+    if kind is Kline:
+        return value._replace(**{name: _of_numbers(getattr(value, name), decimals) for name in _OF_KLINES})
+    if kind is msgspec.Raw:
+        return with_decimals(msgspec.json.decode(value), decimals)
+    return value
+
+
+def _of_object(fields: dict[str, Any], decimals: int, short_names: frozenset[str]) -> dict[str, Any]:
+    converted = {
+        name: _of_numbers(value, decimals)
+        if name in short_names or name in _NAMES or name.endswith(_ENDINGS)
+        else with_decimals(value, decimals, short_names)
+        for name, value in fields.items()
+    }
+    if fields.get("e") == "executionReport" and fields["N"] is None:
+        converted["n"] = fields["n"]  # Binance writes "0" if there is no trade.
+    return converted
+
+
+def _of_numbers(value: Any, decimals: int) -> Any:
+    """Converts a number, or the levels of a book."""
+    kind = type(value)
+    if kind is str:
+        whole, _, fraction = value.partition(".")
+        return f"{whole}.{fraction[:decimals]:0<{decimals}}"
+    if kind is list or kind is tuple:
+        return [_of_numbers(one, decimals) for one in value]
+    if kind is Items:
+        return Items(value.values, lambda one: _of_numbers(value.write(one), decimals))
+    return with_decimals(value, decimals)

@@ -1,0 +1,31 @@
+"""How `exchangeInfo` and `myFilters` show the rules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from raftbook.cluster.config.binance_rules import Rules, SymbolRules
+from raftbook.formats.json import Json
+
+_NAMES: Final = {field.name: field.encode_name for field in msgspec.structs.fields(SymbolRules)}
+
+
+def with_rules(entry: Mapping[str, Any], own: SymbolRules) -> Json:
+    """An entry of `symbols` with its rules. It keeps its status, and offers only what the node can do."""
+    shown = {**entry, "filters": [one.to_json() for one in own.filters]}
+    for field, name in _NAMES.items():
+        value = getattr(own, field)
+        if isinstance(value, bool):
+            shown[name] = value and entry[name]
+        elif isinstance(value, int):
+            shown[name] = value
+        elif isinstance(value, tuple) and name != "filters":
+            shown[name] = [word for word in value if word in entry[name]]
+    return shown
+
+
+def exchange_filters(rules: Rules | None) -> list[Json]:
+    return [] if rules is None else [one.to_json() for one in rules.exchange_filters]
