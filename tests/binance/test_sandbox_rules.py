@@ -499,3 +499,13 @@ def test_the_rules_pass_through_a_file_of_configuration():
     assert parse_rules(parse_config(text, file="own", environ={}).binance.exchange_info) == USUAL
     with pytest.raises(ConfigError, match="exchange_info: PRICE_FILTER has the number NaN"):
         parse_config(text.replace("0.01", "NaN"), file="own", environ={})
+
+
+async def test_orders_that_are_sent_together_count_against_each_other(market_with):
+    market = await market_with()
+    stop = {"symbol": "BTCUSDT", "side": "SELL", "type": "STOP_LOSS", "quantity": "0.01", "stopPrice": "58000"}
+    async with serve(market.app) as url, open_ws(url, market.service, "bot") as client:
+        for _ in range(6):
+            await client.say("order.place", **client.signed(**stop))
+        answers = [await client.hear() for _ in range(6)]
+    assert [(one["id"], one["status"]) for one in answers] == [*enumerate([200] * 5 + [400], 1)]

@@ -103,7 +103,7 @@ class OpenRequests:
         known = REQUESTS_BY_NAME.get(method_of(message))
         if known is None or not (known is _PLACE or known is _CANCEL) or self._unbegun_count > 0:
             return False
-        if self._backend.rules is not None:  # Only the long way writes eight decimals.
+        if self._backend.rules is not None:  # Only `Backend.answer` keeps all of them.
             return False
         try:
             given = texts_of(message.params)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from weakref import WeakValueDictionary
+
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit, rules_of
@@ -11,6 +14,7 @@ from raftbook.serving.doors.binance.common.keys import Signatures
 from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
 from raftbook.serving.server.formats.media_types import JSON
+from raftbook.vocabulary.types import Role
 
 
 class Backend:
@@ -22,6 +26,7 @@ class Backend:
         self.keys = Signatures(desk)
         self.limits = limits
         self.rules = rules_of(desk.reads)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
         if self.rules is not None:
@@ -41,7 +46,14 @@ class Backend:
         """The answer as JSON, in pieces. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
-        document = await request.handle(call)
-        if self.rules is not None:
-            document = with_decimals(document, decimals_in(self.reads.state))
+        document = await (request.handle(call) if self.rules is None else self._handle_by_rules(request, call))
         return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)
+
+    async def _handle_by_rules(self, request: Request, call: Call) -> object:
+        """The commands of an account take turns, so that the filters count the orders that were sent just before."""
+        if request.role is Role.TRADE:
+            async with self._turns.setdefault(call.known_signer.account, asyncio.Lock()):
+                document = await request.handle(call)
+        else:
+            document = await request.handle(call)
+        return with_decimals(document, decimals_in(self.reads.state))
