@@ -14,7 +14,8 @@ from nautilus_trader.model.identifiers import InstrumentId
 from nautilus_trader.trading.strategy import Strategy
 
 NODE = os.environ.get("NODE", "127.0.0.1:8101")
-KEY, SECRET = os.environ.get("KEY", "bot"), os.environ.get("SECRET", "any")
+ANY_ED25519_KEY = "MC4CAQAwBQYDK2VwBCIEI" + "A" * 43  # A sandbox lets no other kind of secret log on.
+KEY, SECRET = os.environ.get("KEY", "bot"), os.environ.get("SECRET", ANY_ED25519_KEY)
 
 account = {
     "api_key": KEY,
