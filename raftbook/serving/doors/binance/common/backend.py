@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+from weakref import WeakValueDictionary
+
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
-from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit
+from raftbook.serving.doors.binance.common.calls import Call, Request, Signer, Submit, rules_of
+from raftbook.serving.doors.binance.common.decimals import decimals_in, with_decimals
+from raftbook.serving.doors.binance.common.forms import check_forms
 from raftbook.serving.doors.binance.common.keys import Signatures
 from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
 from raftbook.serving.server.formats.media_types import JSON
+from raftbook.vocabulary.types import Role
 
 
 class Backend:
@@ -19,8 +25,12 @@ class Backend:
         self.reads = desk.reads
         self.keys = Signatures(desk)
         self.limits = limits
+        self.rules = rules_of(desk.reads)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
+        if self.rules is not None:
+            check_forms(request, given, self.rules, decimals_in(self.reads.state))
         return Call(self.desk, caller, request.read(given), self.limits, signer)
 
     async def answer(
@@ -36,6 +46,15 @@ class Backend:
         """The answer as JSON, in pieces. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
-        document = await request.handle(call)
+        document = await (request.handle(call) if self.rules is None else self._handle_by_rules(request, call))
         self.limits.count_success(request.name)
         return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)
+
+    async def _handle_by_rules(self, request: Request, call: Call) -> object:
+        """The commands of an account take turns, so that the filters count the orders that were sent just before."""
+        if request.role is Role.TRADE:
+            async with self._turns.setdefault(call.known_signer.account, asyncio.Lock()):
+                document = await request.handle(call)
+        else:
+            document = await request.handle(call)
+        return with_decimals(document, decimals_in(self.reads.state))
