@@ -127,8 +127,8 @@ LOCK := $(BIN)/uv pip compile --universal --python-version 3.11 --generate-hashe
 	--custom-compile-command "make lock" $(UPGRADE)
 lock: .venv/ready
 	$(LOCK) --output-file requirements-installer.lock --group installer
-	$(LOCK) pyproject.toml --output-file requirements.lock
-	$(LOCK) pyproject.toml --output-file requirements-dev.lock --group dev --extra bench --extra parquet --constraint requirements.lock
+	$(LOCK) pyproject.toml --output-file requirements.lock --extra postgres
+	$(LOCK) pyproject.toml --output-file requirements-dev.lock --group dev --extra bench --extra parquet --extra postgres --constraint requirements.lock
 
 clean: interpreted
 	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts

@@ -113,6 +113,7 @@ nav:
           - contracts.md
           - operating/daily-work.md
           - operating/page.md
+          - operating/database.md
       - Machines:
           - operating/index.md
           - three-machines.md

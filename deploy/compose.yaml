@@ -61,6 +61,28 @@ services:
       RAFTBOOK_API_KEY: "${RAFTBOOK_API_KEY:-}"
     secrets: [ca]
 
+  follow:                           # Copies the history into PostgreSQL: docker compose --profile database up --detach
+    <<: *node
+    profiles: [database]
+    command: [history, follow, "postgresql://raftbook@database/raftbook", --metrics, "0.0.0.0:9101"]
+    environment:
+      RAFTBOOK_URL: "https://n1:8101,https://n2:8101,https://n3:8101"
+      RAFTBOOK_CA_FILE: /run/secrets/ca
+      RAFTBOOK_API_KEY: "${FOLLOW_API_KEY:-}"
+      PGPASSWORD: "${DATABASE_PASSWORD:-}"
+    secrets: [ca]
+    healthcheck: {disable: true}    # That of the image asks a node.
+    depends_on: [database]
+
+  database:
+    image: postgres:17.2
+    profiles: [database]
+    restart: unless-stopped
+    environment: {POSTGRES_USER: raftbook, POSTGRES_PASSWORD: "${DATABASE_PASSWORD:-}"}   # It refuses an empty password.
+    volumes: ["database:/var/lib/postgresql/data"]
+    ports: ["127.0.0.1:5432:5432"]
+    logging: *logging
+
   prometheus:
     image: prom/prometheus:v3.1.0
     restart: unless-stopped
@@ -108,4 +130,4 @@ secrets:
   n3_key: {file: secrets/n3.key}
   read_key: {file: secrets/read-key}
 
-volumes: {n1: {}, n2: {}, n3: {}, prometheus: {}, grafana: {}}
+volumes: {n1: {}, n2: {}, n3: {}, database: {}, prometheus: {}, grafana: {}}

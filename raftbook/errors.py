@@ -231,6 +231,24 @@ class NotHeldError(RaftbookError):
         )
 
 
+class WrongHistoryError(RaftbookError):
+    """The cluster does not have the history that a copy in a database needs next."""
+
+    code = "wrong_history"
+
+
+class DatabaseError(RaftbookError):
+    """The database for a copy of the history cannot be used."""
+
+    code = "database_unusable"
+
+
+class DatabaseAwayError(RaftbookError):
+    """The database does not answer just now. Its last transaction may have been committed."""
+
+    code = "database_away"
+
+
 class UnreachableError(RaftbookError):
     """`reasons` says of each URL that was tried why nobody answered there."""
 

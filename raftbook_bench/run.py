@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftbook.trials.processes.local_cluster import run_until_ended
-from raftbook_bench import fix, neighbours
+from raftbook_bench import fix, following, neighbours
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import STEP_COUNT, measure_binance
 from raftbook_bench.client import measure_client
@@ -35,7 +35,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "binance": STEP_COUNT,
         "fix": fix.TURNS * len(fix.LOADS),
         "client": 1,
-        "history": -(-bench.trades // 1_000_000) + len(questions(0)),
+        "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }
     return sum(steps[subject] for subject in subjects)
 
@@ -73,4 +73,6 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
     for subject, measure_subject in others.items():
         if subject in subjects:
             measured += await measure_subject(bench)
+    if "history" in subjects:
+        measured += await following.measure_following(bench)
     return measured

@@ -57,6 +57,9 @@ def bench(
     subscribers: int | None = options.number("--subscribers", "With feed: how many. Default: 1000."),
     orders_per_s: int | None = options.number("--orders-per-second", "With feed: how many. Default: 2000."),
     trades: int | None = options.number("--trades", "With history: how many. Default: 1000000."),
+    database: str | None = options.text(
+        "--database", "URL", "With history: copy it into a temporary schema of this PostgreSQL. Default: into SQLite."
+    ),
     resting_orders: int | None = options.number(
         "--resting-orders", "With neighbours: how many orders a book has. Default: 100000.", least=1000
     ),
@@ -94,7 +97,7 @@ def bench(
         ({"--against matching-engine": against_engine}, ["engine", "all"]),
         (of_cluster, ["cluster", "all"]),
         (of_feed, ["feed", "all"]),
-        ({"--trades": trades}, ["history", "all"]),
+        ({"--trades": trades, "--database": database}, ["history", "all"]),
         ({"--resting-orders": resting_orders}, ["neighbours"]),
         ({"--plot": plot}, ["engine", "cluster", "all"]),
     ]
@@ -104,6 +107,8 @@ def bench(
                 raise WrongUsageError(f"{name} does not go with {subject}; use it with {' or '.join(with_subjects)}")
     if interval_ms is not None and interval_ms != 0 and not 50 <= interval_ms <= 10_000:
         raise WrongUsageError("--interval-ms is 0, or 50 to 10000")
+    if database is not None and not database.startswith(("postgresql://", "postgres://")):
+        raise WrongUsageError("--database must be a URL that begins with postgresql://")
     if data_dir is not None and not data_dir.is_dir():
         raise WrongUsageError(f"--data-dir {data_dir} is not a folder")
 
@@ -137,6 +142,7 @@ def bench(
         "interval_ms": interval_ms,
         "observers": observers,
         "trades": trades,
+        "database": database,
         "resting_orders": resting_orders,
         "against_matching_engine": against_engine,
     }

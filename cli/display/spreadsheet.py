@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from pathlib import Path
+from types import UnionType
 from typing import IO, Any, Final, Literal, Union, get_args, get_origin
 
 from cli.display.errors import WrongUsageError, tell
@@ -184,6 +185,7 @@ COLUMNS: Final = {
     "ledger": LEDGER_COLUMNS,
     "settlements": SETTLEMENT_COLUMNS,
 }
+Kind = Literal["time", "decimal", "flag", "integer", "text"]
 _ROWS_PER_GROUP: Final = 100_000
 _ENDINGS: Final = {**{f".{member}": member for member in Format}, ".ndjson": Format.JSONL, ".pq": Format.PARQUET}
 _OTHER_ENDINGS: Final = frozenset(
@@ -193,6 +195,36 @@ _OTHER_ENDINGS: Final = frozenset(
     | {".gz", ".tgz", ".zip", ".bz2", ".xz", ".zst", ".lz4", ".7z", ".rar", ".tar"}
 )
 """They promise a format that raftbook does not write. Others, such as .txt or a date, promise none."""
+
+
+def kinds_of_columns(what: str) -> dict[str, Kind]:
+    """The columns of an export, each with the kind of its values."""
+    from msgspec.structs import fields
+
+    from raftbook.formats.json import answers
+
+    documents = {
+        "fills": answers.Fill,
+        "orders": answers.EndedOrder,
+        "trades": answers.Trade,
+        "transfers": answers.TransferDone,
+        "ledger": answers.LedgerLine,
+        "settlements": answers.PositionSettled,
+    }
+
+    def kind_of(name: str, hint: Any) -> Kind:
+        if get_origin(hint) in (Union, UnionType):  # The field may be missing or null.
+            hint = get_args(hint)[0]
+        if name in TIME_FIELDS:
+            return "time"
+        if hint in (answers.DecimalText, answers.SignedDecimalText):
+            return "decimal"
+        if hint is bool or get_args(hint) == (True,):
+            return "flag"
+        return "integer" if int in get_args(hint) else "text"
+
+    hints = {field.name: field.type for field in fields(documents[what])}
+    return {name: kind_of(name, hints[name]) for name in COLUMNS[what]}
 
 
 def format_of(path: Path, wanted: Format | None) -> Format:
@@ -270,32 +302,8 @@ def _parquet(path: Path, what: str) -> Iterator[Callable[[Json], object]]:
         from pyarrow import parquet
     except ModuleNotFoundError as error:
         raise WrongUsageError("parquet needs another package: pip install pyarrow") from error
-    from msgspec.structs import fields
-
-    from raftbook.formats.json import answers
-
-    documents = {
-        "fills": answers.Fill,
-        "orders": answers.EndedOrder,
-        "trades": answers.Trade,
-        "transfers": answers.TransferDone,
-        "ledger": answers.LedgerLine,
-        "settlements": answers.PositionSettled,
-    }
-
-    def type_of(name: str, hint: Any) -> Any:
-        if get_origin(hint) is Union:  # The field may be missing or null.
-            hint = get_args(hint)[0]
-        if name in TIME_FIELDS:
-            return pa.timestamp("ns", tz="UTC")
-        if hint in (answers.DecimalText, answers.SignedDecimalText):
-            return pa.float64()
-        if get_origin(hint) is Literal:
-            return pa.bool_() if get_args(hint) == (True,) else pa.string()
-        return pa.int64() if int in get_args(hint) else pa.string()
-
-    hints = {field.name: field.type for field in fields(documents[what])}
-    schema = pa.schema([(name, type_of(name, hints[name])) for name in COLUMNS[what]])
+    types = {"time": pa.timestamp("ns", tz="UTC"), "decimal": pa.float64(), "flag": pa.bool_(), "integer": pa.int64()}
+    schema = pa.schema([(name, types.get(kind, pa.string())) for name, kind in kinds_of_columns(what).items()])
     floats = [field.name for field in schema if field.type == pa.float64()]
     rows: list[dict[str, Any]] = []
 

@@ -34,7 +34,8 @@ class Bench(NamedTuple):
 
     `backlog` is the number of commands that a node has missed, and of orders in a snapshot. Attacks take part of their
     full size (`attack_share`), and the book that doubles grows to `largest_book` orders. The history has so many
-    `trades`. If `observers` is not 0, a cluster has so many under all its loads.
+    `trades`, and is copied into `database`, or into a file. If `observers` is not 0, a cluster has so many under all
+    its loads.
     """
 
     folder: Path
@@ -51,6 +52,7 @@ class Bench(NamedTuple):
     interval_ms: int | None = None
     observers: int = 0
     trades: int = 1_000_000
+    database: str | None = None
     against_matching_engine: bool = False
 
     @property

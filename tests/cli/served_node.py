@@ -20,10 +20,11 @@ from tests.support.server import free_listener, serve, url_of
 
 
 @contextmanager
-def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin=None):
+def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin=None, prepare=None):
     """Yields the URL of a node that has ACME, and has executed `commands`.
 
     Later commands are executed `entry_takes_s` of log time after they came in. With an `admin` key, it requires keys.
+    `prepare` gets the node before others do.
     """
     ready, done = threading.Event(), threading.Event()
     urls = []
@@ -42,6 +43,8 @@ def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin
                     await client.submit(command)
             if signs:
                 service.enter_keys()
+            if prepare is not None:
+                prepare(service)
             service.entry_takes_ns = entry_takes_s * 10**9
             urls.append(url)
             ready.set()

@@ -18,6 +18,7 @@ from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 
+import psycopg
 import pytest
 from hdrh.histogram import HdrHistogram
 from rich.console import Console
@@ -29,12 +30,26 @@ from raftbook.errors import BusyError
 from raftbook.formats.json import dumps, report_to_json
 from raftbook.serving.server.formats.problems import problem_json
 from raftbook.trials.simulation.workload import OrderFlow
-from raftbook_bench import binance, client, cluster, engine, feed, fix, history, instances, neighbours, recovery, shards
+from raftbook_bench import (
+    binance,
+    client,
+    cluster,
+    engine,
+    feed,
+    fix,
+    following,
+    history,
+    instances,
+    neighbours,
+    recovery,
+    shards,
+)
 from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.kit import processes
 from raftbook_bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
 from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
+from tests.support.postgres import postgres
 from tests.support.prepared_processes import PreparedCluster
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
@@ -390,6 +405,17 @@ async def test_the_history_has_every_trade(bench):
     assert len(answers) == len(history.questions(0))
     with closing(sqlite3.connect(bench.folder / "history.sqlite")) as database:
         assert database.execute("SELECT last_trade_id FROM head").fetchone() == (1_500,)
+
+
+@pytest.mark.system
+async def test_a_follower_is_measured_in_a_schema_that_it_removes(bench):
+    with postgres() as server:
+        copying, lag, cost = await following.measure_following(bench._replace(trades=5_000, database=server.url))
+        with psycopg.connect(server.url) as database:
+            assert not database.execute("SELECT FROM pg_namespace WHERE nspname LIKE 'raftbook%'").fetchall()
+    assert copying.how.startswith("500 trades into PostgreSQL")
+    assert lag.times_s
+    assert cost.figures["orders_per_s"] > 0
 
 
 def test_a_run_that_is_ended_ends_its_nodes(tmp_path):

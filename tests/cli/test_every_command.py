@@ -92,6 +92,7 @@ ELSEWHERE = {
     "sandbox run": "tests/sandbox/running/test_run.py, in a process of its own",
     "traders": "tests/sandbox/test_guests.py, since it runs until it is stopped",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
+    "history follow": "tests/cli/test_follow.py, with a database",
     "receipt fill": "tests/cli/test_receipts.py, with a trade",
     "receipt balance": "as well",
     "receipt check": "as well",

@@ -143,7 +143,7 @@ def test_the_image_has_fixed_versions_and_ends_as_nobody_special():
 
 def test_compose_builds_its_image_once_and_never_pulls_it():
     own = [service for service in loaded("compose.yaml")["services"].values() if service["image"] == "raftbook"]
-    assert [service["pull_policy"] for service in own] == ["never"] * 4
+    assert [service["pull_policy"] for service in own] == ["never"] * 5
     assert sum("build" in service for service in own) == 1
 
 
@@ -177,6 +177,16 @@ def test_systemd_has_no_objection_to_the_unit(tmp_path):
     assert verified() == ""
     (tmp_path / "raftbook@.service").write_text(unit.replace("ProtectHome=", "ProtectHouse="))
     assert "ProtectHouse" in verified()
+
+
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze (Debian: systemd)")
+@pytest.mark.system
+def test_systemd_has_no_objection_to_the_unit_of_the_follower(tmp_path):
+    unit = tmp_path / "raftbook-follow.service"
+    unit.write_text((DEPLOY / unit.name).read_text().replace("/opt/raftbook/bin/raftbook", "/bin/true"))
+    command = ["systemd-analyze", "verify", "--man=no", str(unit)]
+    finished = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (finished.returncode, finished.stderr) == (0, "")
 
 
 def test_the_unit_lets_the_process_read_what_its_metrics_tell():

@@ -1,8 +1,10 @@
-"""`raftbook fills`, `raftbook settlements` and `raftbook history export`."""
+"""`raftbook fills`, `raftbook settlements`, `raftbook history export` and `raftbook history follow`."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -29,7 +31,8 @@ from cli.display.tables import FittingTable, Json
 
 app = typer.Typer()
 history_app = typer.Typer(
-    help="Export what happened: fills, ended orders, trades, transfers, ledgers and settlements.", no_args_is_help=True
+    help="Copy what happened to a file or a database: trades, fills, ended orders, transfers, ledgers, settlements.",
+    no_args_is_help=True,
 )
 
 
@@ -196,6 +199,51 @@ def export(
         if what == "ledger":
             found["rows_without_balance"] = without_balance
         print_result(found, output, lambda _: f"{rows:,} {'movements' if what == 'ledger' else what} are in {file}")
+
+
+@history_app.command()
+@options.grouped
+def follow(
+    *,
+    target: str = typer.Argument(metavar="TARGET", help="A URL postgresql://…, or a file that ends in .sqlite or .db."),
+    once: bool = options.flag("--once", "End when the database has all that was committed at the start."),
+    schema: str | None = options.text("--schema", "NAME", "The schema in PostgreSQL. Default: the user's own."),
+    accept_gaps: bool = options.flag("--accept-gaps", "Go on without the rows that no node has any more."),
+    metrics: str | None = options.text("--metrics", "HOST:PORT", "Tell Prometheus the lag at this address."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Copies the history into PostgreSQL or SQLite, and keeps it up to date. Each row arrives exactly once.
+
+    It makes the tables trades, fills, orders, transfers, settlements, ledger and balances. You can stop it at any
+    moment; it goes on where it was.
+    """
+    from cli.display.output import progress_bar
+    from cli.follow.database import Database
+    from cli.follow.drivers import driver_for
+    from cli.follow.follower import Follower
+    from cli.follow.lag import Lag
+
+    lag, trades = Lag(tells_progress=not sys.stderr.isatty(), tells_end=not once), 0
+    with closing(driver_for(target, schema)) as driver, progress_bar("trades copied", None) as advance:
+
+        def count(more: int) -> None:
+            nonlocal trades
+            trades += more
+            for _ in range(more):
+                advance()
+
+        if metrics is not None:
+            lag.serve(metrics)
+        position = talk(
+            access,
+            lambda client: Follower(client, Database(driver), lag, count, is_once=once, accepts_gaps=accept_gaps).run(),
+        )
+    found = {"new_trades": trades, "log_index": position.log_index - 1, "has_gaps": bool(position.has_gaps)}
+    gaps = ", except for the gaps in raftbook_gaps" if position.has_gaps else ""
+    print_result(
+        found, output, lambda _: f"{driver.name} has the history up to log index {position.log_index - 1:,}{gaps}"
+    )
 
 
 async def _pages(client: Any, what: str, account: str | None, **conditions: object) -> AsyncIterator[Any]:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, groupby, islice, takewhile
 from typing import Final, NamedTuple
 
@@ -70,6 +70,36 @@ class Line(NamedTuple):
     balance: Number | None = None
 
 
+def lines_in(
+    items: Iterable[bytes],
+    instruments: Mapping[str, Instrument],
+    assets: Mapping[str, AssetRecord],
+    is_wanted: Callable[[Change], bool],
+    block: int = 0,
+) -> list[Line]:
+    """The wanted lines of these items, in log order and without balances."""
+    lines: list[Line] = []
+    for item in items:
+        kind, trade_id, symbol, reference = kind_of(item), None, None, None
+        if kind == TRADE and (trade := decode_trade(item)).symbol in instruments:
+            place, trade_id, symbol = Place(trade.log_index, trade.timestamp), trade.trade_id, trade.symbol
+            changes = changes_by_trade(trade, instruments[trade.symbol], assets)
+        elif kind == TRANSFERRED:
+            transfer = decode_transfer(item)
+            place, reference = Place(transfer.log_index, transfer.timestamp), transfer.reference
+            changes = changes_by_transfer(transfer)
+        elif kind == POSITION_SETTLED:
+            payout = decode_payout(item)
+            place, symbol = Place(payout.log_index, payout.timestamp), payout.symbol
+            changes = changes_by_payout(payout)
+        else:
+            continue
+        for change in changes:
+            if is_wanted(change):
+                lines.append(Line(place, change, trade_id, symbol, reference, block, len(lines)))
+    return lines
+
+
 class Ledger:
     """The lines of one account, in one asset or in all."""
 
@@ -113,27 +143,10 @@ class Ledger:
         return read_fresh(connection, parts) if number == _FRESH else read_block(connection, number, parts)
 
     def _lines_in(self, number: int) -> list[Line]:
-        lines: list[Line] = []
-        instruments, assets = self._holdings.instruments, self._holdings.assets
-        for item in self._items_in(number):
-            kind, trade_id, symbol, reference = kind_of(item), None, None, None
-            if kind == TRADE and (trade := decode_trade(item)).symbol in instruments:
-                place, trade_id, symbol = Place(trade.log_index, trade.timestamp), trade.trade_id, trade.symbol
-                changes = changes_by_trade(trade, instruments[trade.symbol], assets)
-            elif kind == TRANSFERRED:
-                transfer = decode_transfer(item)
-                place, reference = Place(transfer.log_index, transfer.timestamp), transfer.reference
-                changes = changes_by_transfer(transfer)
-            elif kind == POSITION_SETTLED:
-                payout = decode_payout(item)
-                place, symbol = Place(payout.log_index, payout.timestamp), payout.symbol
-                changes = changes_by_payout(payout)
-            else:
-                continue
-            for change in changes:
-                if change.account == self._account and self._asset in (None, change.asset):
-                    lines.append(Line(place, change, trade_id, symbol, reference, number, len(lines)))
-        return lines
+        def is_wanted(change: Change) -> bool:
+            return change.account == self._account and self._asset in (None, change.asset)
+
+        return lines_in(self._items_in(number), self._holdings.instruments, self._holdings.assets, is_wanted, number)
 
     # Balances.
 

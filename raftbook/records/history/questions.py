@@ -14,6 +14,7 @@ from msgspec import Struct
 from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
 from raftbook.records.history.ledger import Holdings, Line
+from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
 
 Cursor = tuple[int, int]
@@ -141,6 +142,19 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
     offset: int = 0
 
 
+class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
+    """All that `accounts` took part in, in the next items up to log index `up_to`. The cursor counts all items.
+
+    The instruments and assets are those at `up_to`.
+    """
+
+    cursor: Cursor
+    up_to: int
+    accounts: tuple[str, ...] | None
+    instruments: dict[str, Instrument]
+    assets: dict[str, AssetRecord]
+
+
 class FindExtent(Struct, frozen=True, array_like=True, tag="extent"):
     """Which log indexes the history covers."""
 
@@ -166,6 +180,7 @@ Question = (
     | FindChanges
     | FindLastTrades
     | FindItems
+    | FindStretch
     | FindExtent
     | FindChecksum
 )
@@ -192,6 +207,20 @@ class Lines(Struct, frozen=True, array_like=True):
     complete_from: int
     lines: list[Line]
     cursor: Cursor | None = None
+
+
+class Stretch(Struct, frozen=True, array_like=True):
+    """What each `Find.what` finds in a stretch, and its ledger lines without balances. `cursor` begins the next one.
+
+    If there are more items, `timestamp` is that of its last one. If the history lacks the beginning of the stretch, it
+    is empty, and `resumes_at` is the next log index that the history has.
+    """
+
+    cursor: Cursor
+    found: dict[str, list[FoundItem]] = {}
+    lines: list[Line] = []
+    timestamp: int | None = None
+    resumes_at: int | None = None
 
 
 class Balances(Struct, frozen=True, array_like=True):

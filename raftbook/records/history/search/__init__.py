@@ -9,5 +9,6 @@ so that other searches have their turn.
     pages.py      pages of items and of ledger lines
     candles.py    aggregates, candles and the figures of tickers
     copies.py     items and checksums for other nodes
+    stretches.py  all rows of a stretch of the log, for copies in a database
     answering.py  gives each question to its search
 """

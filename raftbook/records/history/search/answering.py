@@ -17,6 +17,7 @@ from raftbook.records.history.questions import (
     FindItems,
     FindLastTrades,
     FindLedger,
+    FindStretch,
     FindWindows,
     Question,
 )
@@ -25,6 +26,7 @@ from raftbook.records.history.search.candles import find_aggregates, find_candle
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
 from raftbook.records.history.search.orders import find_acceptances, find_changes, find_ends, find_last_trades
 from raftbook.records.history.search.pages import find_balances, find_fees, find_ledger, find_page
+from raftbook.records.history.search.stretches import find_stretch
 from raftbook.records.history.store import Reader
 
 
@@ -57,6 +59,8 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps = find_last_trades(reader, question)
         case FindItems():
             steps = find_items(reader, question)
+        case FindStretch():
+            steps = find_stretch(reader, question)
         case FindChecksum():
             steps = find_checksum(reader, question)
         case FindExtent():

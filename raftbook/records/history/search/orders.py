@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
+from operator import attrgetter
+from typing import Final
 
 from raftbook.records.history.conversion import large_blocks_with
-from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, head_of
+from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, Head, head_of
 from raftbook.records.history.postings import orders_changed_by
 from raftbook.records.history.questions import (
     Acceptances,
@@ -26,49 +28,66 @@ from raftbook.records.history.store import Reader, read_block, read_fresh
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import MAX_INTEGER
 
+_ORDERS_A_STEP: Final = 16
+_order_id_of: Final[Callable[[Head], int]] = attrgetter("number")
+
 
 class _AcceptanceTimes:
-    """When orders were accepted."""
+    """When orders were accepted. Orders that end together mostly began close together, so marks are decoded once."""
 
     def __init__(self, reader: Reader) -> None:
         self._connection, self._gaps = reader.connection, reader.extent.gaps
-        self._blocks: dict[int, list[bytes]] = {}
         self._fresh = _marks(read_fresh(reader.connection, [MARK_BEGINS]))
+        self._first_ids: list[int] = []
+        self._blocks: list[tuple[int, list[Head]]] = []
+        """For each of `_first_ids`, which are sorted: the first order id of the next block, and the marks."""
 
     def of(self, order_id: int) -> int:
         """When the order was accepted, in ns. 0 if that is not known."""
         marks = self._fresh
         if not marks or order_id < _order_id_of(marks[0]):
-            marks = self._marks_in(block_of_order(self._connection, order_id))
+            marks = self._marks_for(order_id)
         place = bisect_right(marks, order_id, key=_order_id_of)
         if not place:
             return 0
-        mark = head_of(marks[place - 1])
-        gap = next((gap for gap in self._gaps if gap.up_to > mark.log_index), None)
+        mark = marks[place - 1]
+        gap = next((gap for gap in self._gaps if gap.up_to > mark.log_index), None) if self._gaps else None
         if gap is not None and order_id != mark.number:
             following = marks[place:] or self._marks_after(order_id)
-            if not following or head_of(following[0]).log_index > gap.up_to:
+            if not following or following[0].log_index > gap.up_to:
                 return 0  # It may have been accepted in the gap.
         return mark.timestamp
 
-    def _marks_in(self, number: int) -> list[bytes]:
-        if number not in self._blocks:
-            self._blocks[number] = _marks(read_block(self._connection, number, [MARK_BEGINS]))
-        return self._blocks[number]
+    def _marks_for(self, order_id: int) -> list[Head]:
+        """Those of the block that says when the order was accepted, or of one before it."""
+        place = bisect_right(self._first_ids, order_id)
+        if place and order_id < self._blocks[place - 1][0]:
+            return self._blocks[place - 1][1]
+        marks = self._marks_in(block_of_order(self._connection, order_id))
+        if marks and (first_id := _order_id_of(marks[0])) <= order_id:
+            sql = "SELECT min(first_order_id) FROM blocks WHERE first_order_id > ?"
+            (next_id,) = self._connection.execute(sql, (order_id,)).fetchone()
+            self._first_ids.insert(place, first_id)
+            self._blocks.insert(place, (next_id or MAX_INTEGER, marks))
+        return marks
 
-    def _marks_after(self, order_id: int) -> list[bytes]:
+    def _marks_in(self, number: int) -> list[Head]:
+        return _marks(read_block(self._connection, number, [MARK_BEGINS]))
+
+    def _marks_after(self, order_id: int) -> list[Head]:
         """The marks of the next block that has any, or else the fresh ones."""
-        sql = "SELECT number FROM blocks WHERE first_order_id > ? ORDER BY first_order_id LIMIT 1"
+        sql = "SELECT first_order_id FROM blocks WHERE first_order_id > ? ORDER BY first_order_id LIMIT 1"
         found = self._connection.execute(sql, (order_id,)).fetchone()
-        return self._marks_in(found[0]) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
+        return self._marks_for(found[0]) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 
 
 def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[int]]:
     accepted = _AcceptanceTimes(reader)
     times = []
-    for order_id in order_ids:
+    for count, order_id in enumerate(order_ids, 1):
         times.append(accepted.of(order_id))
-        yield
+        if count % _ORDERS_A_STEP == 0:
+            yield
     return times
 
 
@@ -132,9 +151,5 @@ def find_last_trades(reader: Reader, question: FindLastTrades) -> Steps[Page]:
     return Page(reader.extent.complete_from, answers)
 
 
-def _marks(items: list[bytes]) -> list[bytes]:
-    return of_kind(items, ACCEPTED)
-
-
-def _order_id_of(mark: bytes) -> int:
-    return head_of(mark).number or 0
+def _marks(items: list[bytes]) -> list[Head]:
+    return [*map(head_of, of_kind(items, ACCEPTED))]

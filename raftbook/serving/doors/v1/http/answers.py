@@ -12,12 +12,18 @@ from raftbook.formats.json.answers import (
     Candle,
     DecimalText,
     Digest,
+    EndedOrder,
+    Fill,
+    LedgerLine,
     Level,
     Position,
+    PositionSettled,
     Report,
     Schedule,
     SignedDecimalText,
     StatusWord,
+    Trade,
+    TransferDone,
     struct_of,
 )
 from raftbook.vocabulary.fields import Account, Asset, Count, Index, Symbol, Time, without_none
@@ -166,6 +172,25 @@ class HistoryChecksum(Struct, kw_only=True, forbid_unknown_fields=True):
     last: Index
     item_count: Index
     crc32: Index
+
+
+class HistoryRows(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A stretch of the log. `cursor` is that of the next one, and valid on every node. Ledger lines have no `balance`.
+
+    `accounts` are those of the key, unless it is for all. If the node has more, `timestamp` is the time of the last
+    row. If the node lacks the stretch, it is empty, and `resumes_at` is the next log index that the node has.
+    """
+
+    cursor: str
+    accounts: list[Account] | UnsetType = UNSET
+    timestamp: Time | UnsetType = UNSET
+    resumes_at: Index | UnsetType = UNSET
+    trades: list[Trade]
+    fills: list[Fill]
+    orders: list[EndedOrder]
+    transfers: list[TransferDone]
+    settlements: list[PositionSettled]
+    ledger: list[LedgerLine]
 
 
 class History(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -12,11 +12,12 @@ from starlette.requests import Request
 from raftbook.formats.json import Json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
-from raftbook.formats.json.report_text import event_text
+from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
+from raftbook.records.history.items import ended_order_of
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.records.history.money.movements import fee_of
 from raftbook.records.history.questions import (
@@ -27,9 +28,11 @@ from raftbook.records.history.questions import (
     FindChecksum,
     FindExtent,
     FindLedger,
+    FindStretch,
     FoundItem,
     Lines,
     Page,
+    Stretch,
 )
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
@@ -66,6 +69,7 @@ CURSOR: Final = Parameter(
     {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
     f"The {CURSOR_HEADER} of the page before.",
 )
+_ROWS_CURSOR: Final = CURSOR._replace(description="The `cursor` of the last answer. Without it, the log begins.")
 FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
 TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
 PAGE: Final = (
@@ -127,7 +131,8 @@ def _headers_of(page: Page | Lines) -> dict[str, str]:
 def _ledger_line(line: Line) -> Json:
     change = line.change
     json: Json = {
-        **line.place._asdict(),
+        "log_index": line.place.log_index,
+        "timestamp": line.place.timestamp,
         "account": change.account,
         "asset": change.asset,
         "amount": number_text(change.amount),
@@ -142,6 +147,10 @@ def _ledger_line(line: Line) -> Json:
         "other_account": change.other_account,
     }
     return json | {name: value for name, value in names.items() if value is not None}
+
+
+def _event_document(answer: FoundItem) -> Raw:
+    return Raw(event_text(answer.item, {}))
 
 
 class HistoryHandlers(Handlers):
@@ -185,9 +194,7 @@ class HistoryHandlers(Handlers):
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(
-            self._desk, query, "transfers", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
-        )
+        return await answer_from_history(self._desk, query, "transfers", _event_document, accounts=accounts)
 
     @read_endpoint(
         "/v1/settlements", list[documents.PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS
@@ -198,9 +205,7 @@ class HistoryHandlers(Handlers):
         Without `account`, the answer has the settlements of all accounts that the caller's key is for.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(
-            self._desk, query, "settlements", lambda answer: Raw(event_text(answer.item, {})), accounts=accounts
-        )
+        return await answer_from_history(self._desk, query, "settlements", _event_document, accounts=accounts)
 
     @read_endpoint(
         "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
@@ -219,6 +224,39 @@ class HistoryHandlers(Handlers):
         question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
         return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
+
+    @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), tag=_TAG)
+    async def list_rows(self, request: Request, query: Query) -> HttpAnswer:
+        """All rows of the next stretch of the log, for programs that keep a copy, such as `raftbook history follow`.
+
+        A stretch has at most 4,096 trades, ended orders, transfers and settlements together. A trade is in the same
+        stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
+        """
+        caller, reads = caller_of(request.scope), self._reads
+        accounts = caller.accounts_for(None)
+        first, passed = map(int, (query["cursor"] or "1-0").split("-"))
+        if first == 0:
+            malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
+        log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
+        question = FindStretch(
+            (first, passed), log_index, accounts, instruments_of(reads.state), assets_of(reads.state)
+        )
+        stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
+        writers: dict[str, Callable[[FoundItem], object]] = {
+            "trades": lambda answer: trade_document(self._with_fee_assets(answer.item), reads, caller),
+            "fills": partial(fill_document, reads=reads),
+            "orders": partial(ended_order_document, reads=reads),
+            "transfers": _event_document,
+            "settlements": _event_document,
+        }
+        given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}
+        document: Json = {
+            "cursor": "-".join(map(str, stretch.cursor)),
+            **{name: value for name, value in given.items() if value is not None},
+            **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
+            "ledger": Items(stretch.lines, _ledger_line),
+        }
+        return HttpAnswer(document, log_index)
 
     @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
     async def history(self, request: Request, query: Query) -> HttpAnswer:
@@ -278,6 +316,14 @@ def fill_document(answer: FoundItem, reads: Reads) -> Json:
     if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
         json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
     return json
+
+
+def ended_order_document(answer: FoundItem, reads: Reads) -> Raw:
+    ended = ended_order_of(answer.item)
+    order = order_text(bytes(ended.order), instruments_of(reads.state))
+    accepted = b',"accepted_at":%d' % answer.note if answer.note else b""
+    reason = b',"reason":"%s"' % ended.reason.encode() if ended.reason else b""
+    return Raw(b'%s%s,"ended_at":%d%s}' % (order[:-1], accepted, ended.timestamp, reason))
 
 
 def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:

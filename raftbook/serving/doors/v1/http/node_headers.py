@@ -29,6 +29,7 @@ _MARKET_PATHS: Final = (
     "/v1/book/",
     "/v1/candles",
     "/v1/fills",
+    "/v1/history/rows",
     "/v1/instruments",
     "/v1/ledger",
     "/v1/orders",

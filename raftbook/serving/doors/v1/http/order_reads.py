@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -19,8 +20,6 @@ from raftbook.queries import State
 from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
-from raftbook.records.history.items import ended_order_of
-from raftbook.records.history.questions import FoundItem
 from raftbook.serving.desk.disclosure import is_own
 from raftbook.serving.desk.report_warnings import warning_of_list
 from raftbook.serving.doors.callers import caller_of
@@ -34,6 +33,7 @@ from raftbook.serving.doors.v1.http.history import (
     SORT,
     TO_TIME,
     answer_from_history,
+    ended_order_document,
 )
 from raftbook.serving.doors.v1.http.reports import status_of
 from raftbook.serving.doors.v1.reading.query import (
@@ -179,15 +179,14 @@ class OrderReadHandlers(Handlers):
             malformed("from_order_id", f"the history has other pages; use the {CURSOR_HEADER} of the last answer")
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._desk, query, "orders", self._ended_text, accounts=accounts, side=side, statuses=statuses
+            self._desk,
+            query,
+            "orders",
+            partial(ended_order_document, reads=self._reads),
+            accounts=accounts,
+            side=side,
+            statuses=statuses,
         )
-
-    def _ended_text(self, answer: FoundItem) -> Raw:
-        ended = ended_order_of(answer.item)
-        order = order_text(bytes(ended.order), instruments_of(self._reads.state))
-        accepted = b',"accepted_at":%d' % answer.note if answer.note else b""
-        reason = b',"reason":"%s"' % ended.reason.encode() if ended.reason else b""
-        return Raw(b'%s%s,"ended_at":%d%s}' % (order[:-1], accepted, ended.timestamp, reason))
 
     @read_endpoint(BY_ID, documents.Order, query=(ACCOUNT,), problems=problem_codes.UNKNOWN_ORDER, tag=_TAG)
     @read_endpoint(BY_CLIENT_ID, documents.Order, problems=problem_codes.UNKNOWN_ORDER, tag=_TAG)

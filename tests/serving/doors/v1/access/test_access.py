@@ -66,6 +66,7 @@ NEEDED = {
     "GET /v1/instruments/{symbol}/schedule": Role.READ,
     "GET /v1/key": Role.READ,
     "GET /v1/ledger": Role.READ,
+    "GET /v1/history/rows": Role.READ,
     "GET /v1/settlements": Role.READ,
     "GET /v1/node": Role.READ,
     "GET /v1/orders": Role.READ,

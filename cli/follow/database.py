@@ -1,0 +1,99 @@
+"""The copy in a database. Rows and the position are written in one transaction, and only after the same position."""
+
+# ruff: noqa: S608 (the names in its SQL are those of TABLES)
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from decimal import Decimal
+
+from cli.follow.drivers import Driver
+from cli.follow.tables import BALANCES, GAPS, POSITION, TABLES, VERSION, Holding, Position, Row
+from raftbook.errors import DatabaseError
+
+_ELSEWHERE = "name another database or file, or give --schema"
+
+
+def _quoted(columns: Iterable[str]) -> str:
+    return ", ".join(f'"{name}"' for name in columns)
+
+
+class Database:
+    """Every method raises DatabaseAwayError or DatabaseError."""
+
+    def __init__(self, driver: Driver) -> None:
+        self._driver = driver
+        self.name = driver.name
+
+    def position(self) -> Position | None:
+        """None if there is no copy yet. Raises DatabaseError if the tables are not those of a copy."""
+        with self._driver.transaction():
+            return self._position()
+
+    def _position(self) -> Position | None:
+        driver, name = self._driver, self.name
+        found = {table: columns for table in TABLES if (columns := driver.columns_of(table))}
+        if not found:
+            return None
+        if "version" not in found.get(POSITION, ()):
+            raise DatabaseError(f"{name} has a table {next(iter(found))} that raftbook did not make; {_ELSEWHERE}")
+        versions = [version for (version,) in driver.execute(f"SELECT version FROM {POSITION}")]
+        if len(versions) != 1:
+            raise DatabaseError(f"{POSITION} in {name} has {len(versions)} rows, not one; restore it, or {_ELSEWHERE}")
+        if versions != [VERSION]:
+            raise DatabaseError(
+                f"the tables in {name} have version {versions[0]}, and this release writes version {VERSION}; "
+                "use the release that made them"
+            )
+        for table, wanted in TABLES.items():
+            if lacking := [column for column in wanted.columns if column not in found.get(table, ())]:
+                what = f"the column {lacking[0]} of the table {table}" if table in found else f"the table {table}"
+                raise DatabaseError(f"{name} lacks {what}; restore it, or {_ELSEWHERE}")
+        return Position(*driver.execute(f"SELECT {_quoted(Position._fields)} FROM {POSITION}")[0])
+
+    def create(self, position: Position) -> None:
+        """Makes the tables, unless another follower has just done so."""
+        driver = self._driver
+        with driver.transaction():
+            driver.begin_creation()
+            if self._position() is not None:
+                return
+            for name, table in TABLES.items():
+                columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in table.columns.items())
+                driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
+                for index in map(str.split, table.indexes):
+                    driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
+            driver.insert(POSITION, _quoted(Position._fields), [[*position]])
+        driver.settle_in()
+
+    def balances(self, holdings: Iterable[Holding]) -> dict[Holding, Decimal | None]:
+        """Those that the copy has. They are newer than the follower's position if another follower has gone on."""
+        sql = f"SELECT balance FROM {BALANCES} WHERE account = ? AND asset = ?"
+        with self._driver.transaction():
+            return {
+                holding: None if balance is None else Decimal(balance)
+                for holding in holdings
+                for (balance,) in self._driver.execute(sql, holding)
+            }
+
+    def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]]) -> bool:
+        """Returns False, and writes nothing, if the copy is not at `before` any more."""
+        driver = self._driver
+        assignments = ", ".join(f'"{name}" = ?' for name in Position._fields)
+        condition = " AND ".join(f'"{name}" = ?' for name in Position._fields)
+        with driver.transaction():
+            if not driver.execute(
+                f"UPDATE {POSITION} SET {assignments} WHERE {condition} RETURNING 1", [*after, *before]
+            ):
+                return False
+            if GAPS in rows:
+                driver.execute(f"DELETE FROM {BALANCES}")  # Anything may have happened to them in the gap.
+            for name, added in rows.items():
+                if name == BALANCES and added:
+                    driver.execute_many(
+                        f"INSERT INTO {BALANCES} (account, asset, balance) VALUES (?, ?, ?) "
+                        "ON CONFLICT (account, asset) DO UPDATE SET balance = excluded.balance",
+                        added,
+                    )
+                elif added:
+                    driver.insert(name, _quoted(TABLES[name].columns), added)
+        return True

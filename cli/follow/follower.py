@@ -1,0 +1,215 @@
+"""Copies one stretch of the log after the other. After any failure, it begins again at the position in the database."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Any, Final, cast
+
+from cli.display.errors import tell
+from cli.display.tables import Json
+from cli.follow.database import Database
+from cli.follow.lag import Lag
+from cli.follow.tables import EXACT, GAPS, VERSION, Holding, Position, holdings_in, rows_of
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.answers import Answer
+from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
+from raftbook.errors import DatabaseAwayError, NotReadyError, ProblemError, RaftbookError, WrongHistoryError
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
+
+POLL_S: Final = 0.2
+RETRY_S: Final = 1.0
+PATIENCE_S: Final = 60.0
+"""With `--once`, the follower gives up after failures for so long."""
+_WAIT_S: Final = 5.0
+_MOST_BALANCES: Final = 200_000
+_ANEW: Final = "Keep this copy, and make a new one: name another database or file, or give --schema"
+
+
+class Follower:
+    """With `is_once`, it ends when it has all that was committed at its start. `on_trades` hears of their number."""
+
+    def __init__(
+        self,
+        client: RaftbookClient,
+        database: Database,
+        lag: Lag,
+        on_trades: Callable[[int], None],
+        *,
+        is_once: bool,
+        accepts_gaps: bool,
+    ) -> None:
+        self._client, self._database, self._lag, self._on_trades = client, database, lag, on_trades
+        self._is_once, self._accepts_gaps = is_once, accepts_gaps
+        self._committed_index: int | None = None
+        """What the cluster had at the start."""
+        self._balances: dict[Holding, Decimal | None] = {}
+        self._failing_since: float | None = None
+
+    async def run(self) -> Position:
+        """Raises a RaftbookError for a failure that waiting does not mend, and for any at the start."""
+        told = ""
+        while True:
+            try:
+                return await self._follow()
+            except RaftbookError as error:
+                if is_wrong_cluster(error):
+                    raise WrongHistoryError(f"the cluster is another one now, or was restored. {_ANEW}") from error
+                if self._failing_since is None:
+                    self._failing_since, told = time.monotonic(), ""
+                is_hopeless = self._is_once and time.monotonic() - self._failing_since > PATIENCE_S
+                if self._committed_index is None or is_hopeless or not _may_pass(error):
+                    raise
+                if told != (told := str(error)):
+                    tell(f"{told}; trying again")
+            await asyncio.sleep(RETRY_S)
+
+    async def _follow(self) -> Position:
+        self._balances.clear()
+        position = await self._begin()
+        assert self._committed_index is not None
+        while not self._is_once or position.log_index <= self._committed_index:
+            answer = await self._next(position)
+            stretch = cast("Json", answer.document)
+            if "resumes_at" in stretch:
+                after = position._replace(log_index=stretch["resumes_at"], passed=0, has_gaps=True)
+                rows = {GAPS: [[position.log_index, after.log_index - 1]]}
+            else:
+                await self._learn_balances(holdings_in(stretch), position)
+                rows, after = rows_of(stretch, position, self._balances)
+            if after != position and not self._database.write(position, after, rows):
+                await asyncio.sleep(RETRY_S)  # Another follower has written first. It may go on for a while.
+                self._balances.clear()
+                position = self._database.position() or await self._begin()
+                continue
+            if GAPS in rows:
+                self._balances.clear()
+                tell(f"warning: the copy lacks the log indexes {position.log_index:,} to {after.log_index - 1:,}")
+            position, self._failing_since = after, None
+            is_at_end = position.log_index > answer.log_index
+            if is_at_end and answer.stale_since is None:
+                self._lag.copied(position.log_index - 1, answer.log_index, 0.0)
+            elif (until := stretch.get("timestamp", answer.stale_since)) is not None:
+                behind_s = (int(answer.headers[LOG_TIME_HEADER]) - until) / 1e9
+                self._lag.copied(position.log_index - 1, answer.log_index, behind_s)
+            self._on_trades(len(stretch["trades"]))
+            if is_at_end and not (self._is_once and position.log_index > self._committed_index):
+                await asyncio.sleep(POLL_S)
+        return position
+
+    async def _begin(self) -> Position:
+        """Checks that the copy and the cluster belong together. Makes the tables if there are none."""
+        first = Position(VERSION, *_origin_of(answer := await self._ask_first()))
+        position = self._database.position()
+        if position is None:
+            if _resumes_at(answer):
+                await self._next(first)  # Without the beginning of the history, no table is made.
+            self._database.create(first)
+            position = self._database.position()
+            assert position is not None
+        self._check_origin(position, answer)
+        # The position is read first, since another follower may go on meanwhile.
+        committed_index = (
+            await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
+        ).log_index
+        if committed_index < position.log_index - 1 or not await self._has_last_trade(position):
+            raise WrongHistoryError(
+                f"{self._database.name} has rows that the cluster does not have, so that was restored. {_ANEW}"
+            )
+        self._committed_index = self._committed_index or committed_index
+        return position
+
+    async def _ask_first(self) -> Answer:
+        try:
+            return await self._client.get("/v1/history/rows", {"cursor": "1-0"}, wait_s=_WAIT_S)
+        except ProblemError as problem:
+            if problem.code != "no_such_endpoint":
+                raise
+            raise WrongHistoryError(
+                f"{self._client.url} cannot be followed; give the address of a node, not of a gateway, and upgrade "
+                "the nodes to this release"
+            ) from problem
+
+    def _check_origin(self, position: Position, answer: Answer) -> None:
+        (cluster, accounts), name = _origin_of(answer), self._database.name
+        # A cluster gets its id with a feature level, so the copy may know only its name.
+        if position.cluster not in (cluster, answer.headers[CLUSTER_HEADER]):
+            raise WrongHistoryError(
+                f"{name} is a copy of the cluster {position.cluster}, and this one is {cluster}: another one, or "
+                f"restored. Check --url. If the cluster was restored: {_ANEW[0].lower()}{_ANEW[1:]}"
+            )
+        if position.accounts != accounts:
+            raise WrongHistoryError(
+                f"{name} has the rows of the accounts {position.accounts}, and this key is for {accounts}; use a key "
+                "for the same accounts, or name another database"
+            )
+
+    async def _has_last_trade(self, position: Position) -> bool:
+        """A cluster that runs from old copies of its folders keeps its id. True also if the trade is too old."""
+        if not position.last_trade_id:
+            return True
+        moment = {"from_time": position.last_trade_ns, "to_time": position.last_trade_ns + 1}
+        async for page in self._client.history("trades", **cast("Any", moment)):
+            if (page.complete_from or 0) > position.last_trade_index:
+                return True
+            if any(trade["trade_id"] == position.last_trade_id for trade in page):
+                return True
+        return False
+
+    async def _next(self, position: Position) -> Answer:
+        """The next stretch, from a node that has it. If none has, the answer of the node that resumes first."""
+        parameters = {"cursor": f"{position.log_index}-{position.passed}"}
+        answers = [await self._client.get("/v1/history/rows", parameters, wait_s=_WAIT_S)]
+        if _resumes_at(answers[0]):
+            failure = None
+            for url in self._client.urls:
+                try:
+                    answers.append(await self._client.at(url).get("/v1/history/rows", parameters, wait_s=_WAIT_S))
+                except RaftbookError as error:
+                    failure = NotReadyError(f"no node that answers has log index {position.log_index:,}, and {error}")
+            if failure is not None and all(map(_resumes_at, answers)):
+                raise failure
+        answer = min(answers, key=_resumes_at)
+        self._check_origin(position, answer)
+        if _resumes_at(answer) and not self._accepts_gaps:
+            raise WrongHistoryError(
+                f"no node has the history from log index {position.log_index:,} to {_resumes_at(answer) - 1:,}. Bring "
+                "back a node that has it, or give --accept-gaps to go on without these rows"
+            )
+        return answer
+
+    async def _learn_balances(self, first_lines: dict[Holding, Json], position: Position) -> None:
+        if len(self._balances) > _MOST_BALANCES:
+            self._balances.clear()
+        if not (new := [holding for holding in first_lines if holding not in self._balances]):
+            return
+        self._balances |= self._database.balances(new)
+        for holding in new:
+            if holding not in self._balances:
+                self._balances[holding] = await self._before(first_lines[holding]) if position.has_gaps else Decimal(0)
+
+    async def _before(self, line: Json) -> Decimal | None:
+        """The balance before the first line after a gap. A node counts it back from today's balance, if it can."""
+        names = {"account": line["account"], "asset": line["asset"], "sort": "oldest", "limit": "1"}
+        answer = await self._client.get("/v1/ledger", {**names, "cursor": f"{line['log_index']}-0"}, wait_s=_WAIT_S)
+        for known in cast("list[Json]", answer.document):
+            if known["balance"] is not None and known["log_index"] == line["log_index"]:
+                return EXACT.subtract(Decimal(known["balance"]), Decimal(known["amount"]))
+        return None
+
+
+def _origin_of(answer: Answer) -> tuple[str, str]:
+    """The cluster and the accounts, as a Position has them."""
+    cluster = " ".join(filter(None, (answer.headers[CLUSTER_HEADER], answer.headers.get(CLUSTER_ID_HEADER))))
+    return cluster, ",".join(sorted(cast("Json", answer.document).get("accounts", "*")))
+
+
+def _resumes_at(answer: Answer) -> int:
+    return int(cast("Json", answer.document).get("resumes_at", 0))
+
+
+def _may_pass(error: RaftbookError) -> bool:
+    is_of_proxy = isinstance(error, ProblemError) and error.status in (502, 504)
+    return is_of_proxy or isinstance(error, DatabaseAwayError | NotReadyError) or may_serve_later(error)

@@ -1,0 +1,134 @@
+"""The tables of a copy, and the rows that a stretch of the log adds to them. Pure.
+
+The columns are those of the exports. A time has a second column, with `_ns`, since databases keep only microseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, MutableMapping
+from datetime import UTC, datetime, timedelta
+from decimal import Context, Decimal
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
+from cli.display.tables import Json
+
+VERSION: Final = 1
+"""Of the tables. A release that changes them raises it, and converts those of earlier versions."""
+POSITION: Final = "raftbook_position"
+GAPS: Final = "raftbook_gaps"
+BALANCES: Final = "balances"
+_NUMBERED: Final = ("transfers", "settlements", "ledger")
+"""Their rows have no key of their own. They get an `id`, which rises in the order of the log."""
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+EXACT: Final = Context(prec=100)
+
+Row = list[Any]
+Holding = tuple[str, str]
+"""An account and an asset."""
+
+
+class Table(NamedTuple):
+    """`key` and each of the `indexes` name columns, with spaces between them."""
+
+    columns: Mapping[str, Kind]
+    key: str
+    indexes: tuple[str, ...] = ()
+
+
+class Position(NamedTuple):
+    """The one row of POSITION. The copy has all entries before `log_index`, and `passed` items of that one.
+
+    `accounts` are those of the key, or `*`. The next three are the highest `id` of each table. The latest trade
+    shows whether the cluster still has the same history.
+    """
+
+    version: int
+    cluster: str
+    accounts: str
+    log_index: int = 1
+    passed: int = 0
+    transfers_id: int = 0
+    settlements_id: int = 0
+    ledger_id: int = 0
+    last_trade_id: int = 0
+    last_trade_ns: int = 0
+    last_trade_index: int = 0
+    has_gaps: bool = False
+
+
+_KINDS: Final = {what: kinds_of_columns(what) for what in COLUMNS}
+
+
+def _exported(what: str, key: str, *indexes: str) -> Table:
+    columns: dict[str, Kind] = {"id": "integer"} if what in _NUMBERED else {}
+    columns |= _KINDS[what]
+    columns |= {f"{name}_ns": "integer" for name, kind in _KINDS[what].items() if kind == "time"}
+    return Table(columns, key, indexes)
+
+
+_OF_TYPES: Final[Mapping[type, Kind]] = {int: "integer", str: "text", bool: "flag"}
+TABLES: Final = {
+    "trades": _exported("trades", "trade_id", "timestamp", "symbol timestamp"),
+    "fills": _exported("fills", "trade_id liquidity", "account timestamp", "order_id"),
+    "orders": _exported("orders", "order_id", "account ended_at", "client_order_id"),
+    "transfers": _exported("transfers", "id", "account timestamp", "to_account timestamp"),
+    "settlements": _exported("settlements", "id", "account timestamp", "symbol"),
+    "ledger": _exported("ledger", "id", "account asset id", "trade_id"),
+    BALANCES: Table({"account": "text", "asset": "text", "balance": "decimal"}, "account asset"),
+    GAPS: Table({"first_index": "integer", "last_index": "integer"}, "first_index"),
+    POSITION: Table({name: _OF_TYPES[type(value)] for name, value in Position(0, "", "")._asdict().items()}, "version"),
+}
+
+
+@lru_cache(maxsize=4_096)
+def _time_text(time_ns: int) -> str:
+    """Cut to microseconds. Rounding could move a trade into the next day."""
+    return f"{_EPOCH + timedelta(microseconds=time_ns // 1_000):%Y-%m-%dT%H:%M:%S.%fZ}"
+
+
+def _rows(what: str, documents: Iterable[Json]) -> list[Row]:
+    kinds = _KINDS[what]
+    times = [place for place, kind in enumerate(kinds.values()) if kind == "time"]
+    flags = [place for place, kind in enumerate(kinds.values()) if kind == "flag"]
+    rows = [[*map(document.get, kinds)] for document in documents]
+    for row in rows:
+        for place in times:
+            row.append(time_ns := row[place])
+            row[place] = None if time_ns is None else _time_text(time_ns)
+        for place in flags:
+            row[place] = bool(row[place])
+    return rows
+
+
+def holdings_in(stretch: Json) -> dict[Holding, Json]:
+    """What its ledger lines are about, each with its first line."""
+    return {(line["account"], line["asset"]): line for line in reversed(stretch["ledger"])}
+
+
+def rows_of(
+    stretch: Json, position: Position, balances: MutableMapping[Holding, Decimal | None]
+) -> tuple[dict[str, list[Row]], Position]:
+    """The new rows of each table, and the position after them.
+
+    `balances` has those of `holdings_in` before the stretch, and afterwards those after it. None is not known.
+    """
+    changed: dict[Holding, str | None] = {}
+    for line in stretch["ledger"]:
+        holding = line["account"], line["asset"]
+        if (balance := balances[holding]) is not None:
+            balance = balances[holding] = EXACT.add(balance, Decimal(line["amount"]))
+        changed[holding] = line["balance"] = None if balance is None else f"{balance:f}"
+    rows, values = {what: _rows(what, stretch[what]) for what in COLUMNS}, position._asdict()
+    for what in _NUMBERED:
+        rows[what] = [[number, *row] for number, row in enumerate(rows[what], values[f"{what}_id"] + 1)]
+        values[f"{what}_id"] += len(rows[what])
+    rows[BALANCES] = [[*holding, balance] for holding, balance in changed.items()]
+    log_index, passed = map(int, stretch["cursor"].split("-"))
+    position = Position(**values)._replace(log_index=log_index, passed=passed)
+    for trade in stretch["trades"][-1:]:
+        position = position._replace(
+            last_trade_id=trade["trade_id"], last_trade_ns=trade["timestamp"], last_trade_index=trade["log_index"]
+        )
+    return rows, position

@@ -1,0 +1,228 @@
+"""`raftbook history follow`, into SQLite. tests/system/test_follow.py has PostgreSQL, and kills processes."""
+
+from __future__ import annotations
+
+import json
+import re
+import sqlite3
+from contextlib import closing
+
+import httpx
+import pytest
+from typer.testing import CliRunner
+
+from cli.follow import follower
+from cli.follow.database import Database
+from cli.follow.drivers import Sqlite
+from cli.follow.lag import Lag
+from cli.main import app
+from raftbook.client import connect
+from raftbook.errors import DatabaseAwayError
+from raftbook.records.history.search import copies
+from raftbook.security.signing import format_key
+from raftbook.trials.processes.local_cluster import free_ports
+from tests.cli.served_node import served_node
+from tests.support.api_keys import creation_of
+from tests.support.contracts import CONTRACTS, trade
+from tests.support.database_copy import assert_equals_exports
+from tests.support.keyed_venue import ADMIN, ALICES_READER
+from tests.support.money import MONEY
+
+SELL = {"op": "new", "symbol": "SPOT", "account": "bob", "side": "sell", "quantity": "1"}
+PAST = (
+    *MONEY,
+    {"op": "deposit", "account": "bob", "asset": "USD", "amount": "50", "reference": "');DROP/**/TABLE/**/trades;--"},
+    *({**SELL, "price": f"10.{cents}"} for cents in range(11, 17)),
+    {**SELL, "account": "alice", "side": "buy", "price": "11", "quantity": "7", "time_in_force": "ioc"},
+    {"op": "transfer", "account": "alice", "to_account": "bob", "asset": "USD", "amount": "0.1", "reference": "t"},
+    CONTRACTS[1],
+    *trade("RAIN", "0.25", "8"),
+    {"op": "set_status", "symbol": "RAIN", "status": "halted"},
+    {"op": "settle", "symbol": "RAIN", "price": "1"},
+)
+MORE = trade("SPOT", "12", "2")
+
+
+@pytest.fixture(autouse=True)
+def _no_pauses(monkeypatch):
+    monkeypatch.setattr(follower, "RETRY_S", 0)
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "copy.sqlite"
+
+
+def follow(url, file, *more):
+    return CliRunner().invoke(app, ["history", "follow", str(file), "--once", "--url", url, "-o", "json", *more])
+
+
+def compared(url, file, api_key=None):
+    def raftbook(*arguments):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url], env={"RAFTBOOK_API_KEY": api_key})
+        assert finished.exit_code == 0, finished.stderr
+        return finished.stdout
+
+    with closing(sqlite3.connect(file)) as database:
+        return assert_equals_exports(database, url, raftbook, api_key)
+
+
+def run(file, sql):
+    with closing(sqlite3.connect(file)) as database, database:
+        return database.execute(sql).fetchall()
+
+
+def dump(file):
+    with closing(sqlite3.connect(file)) as database:
+        return list(database.iterdump())
+
+
+def assert_refused(url, file, words):
+    before, finished = dump(file), follow(url, file)
+    assert (finished.exit_code, finished.stdout) == (1, "")
+    assert re.search(words, " ".join(finished.stderr.split()))
+    assert dump(file) == before
+
+
+@pytest.mark.parametrize("page_items", [3, 4, 5, 4096])
+def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch, page_items):
+    monkeypatch.setattr(copies, "PAGE_ITEMS", page_items)
+    with served_node(*PAST) as url:
+        assert json.loads(follow(url, file).stdout)["new_trades"] == 7
+        counts = compared(url, file)
+        assert (counts["fills"], counts["orders"], counts["transfers"], counts["settlements"]) == (14, 9, 4, 2)
+        with connect(url) as client:
+            client.submit_many(MORE)
+        assert [json.loads(follow(url, file).stdout)["new_trades"] for _ in range(2)] == [1, 0]
+        assert compared(url, file)["trades"] == 8
+    assert run(file, "SELECT price, date(timestamp) FROM trades WHERE trade_id = 1") == [("10.11", "2023-11-14")]
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committed):
+    """Each write fails once: in the middle of its transaction, or after it."""
+    monkeypatch.setattr(copies, "PAGE_ITEMS", 4)
+    owner, name = (Database, "write") if is_committed else (Sqlite, "execute_many")
+    real, seen = getattr(owner, name), []
+
+    def failing(*arguments):
+        result = real(*arguments)
+        if "raftbook_position" not in str(arguments[1]) and arguments[1:] not in seen:
+            seen.append(arguments[1:])
+            raise DatabaseAwayError("the database is away")
+        return result
+
+    monkeypatch.setattr(owner, name, failing)
+    with served_node(*PAST) as url:
+        finished = follow(url, file)
+        assert finished.exit_code == 0, finished.stderr
+        assert "the database is away; trying again" in finished.stderr
+        assert compared(url, file)["trades"] == 7
+
+
+def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
+    monkeypatch.setattr(copies, "PAGE_ITEMS", 4)
+    write = Database.write
+
+    def after_another(self, *arguments):
+        with closing(Sqlite(file)) as other:
+            assert write(Database(other), *arguments)
+        assert not write(self, *arguments)
+        return False
+
+    monkeypatch.setattr(Database, "write", after_another)
+    with served_node(*PAST) as url:
+        assert follow(url, file).exit_code == 0
+        assert compared(url, file)["trades"] == 7
+
+
+def test_a_key_for_some_accounts_copies_only_these(file):
+    key = format_key(ALICES_READER)
+    with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(ALICES_READER, "alice"))) as url:
+        assert follow(url, file, "--api-key", key).exit_code == 0
+        assert compared(url, file, key)["fills"] == 7
+        for table in ("fills", "orders", "ledger", "settlements", "balances"):
+            assert run(file, f"SELECT DISTINCT account FROM {table}") == [("alice",)]
+        assert "use a key for the same accounts" in follow(url, file, "--api-key", format_key(ADMIN)).stderr
+
+
+@pytest.mark.parametrize(
+    ("sql", "words"),
+    [
+        ("DROP TABLE raftbook_position", "has a table trades that raftbook did not make; name another database"),
+        ("DROP TABLE fills", "lacks the table fills"),
+        ("ALTER TABLE fills DROP COLUMN fee", "lacks the column fee of the table fills"),
+        ("DELETE FROM raftbook_position", "has 0 rows"),
+        ("UPDATE raftbook_position SET version = 2", "have version 2.* use the release that made them"),
+        ("UPDATE raftbook_position SET cluster = 'other'", "is a copy of the cluster other.* Check --url"),
+    ],
+)
+def test_it_refuses_tables_that_are_not_its_own(file, sql, words):
+    with served_node(*MONEY) as url:
+        assert follow(url, file).exit_code == 0
+        run(file, sql)
+        assert_refused(url, file, words)
+
+
+def test_it_refuses_a_cluster_that_was_restored(file):
+    """Nodes in memory all get the same cluster id, as nodes that start from old copies of their folders."""
+    with served_node(*PAST) as url:
+        assert follow(url, file).exit_code == 0
+    with served_node(*PAST[:-4]) as url:
+        assert_refused(url, file, "has rows that the cluster does not have.* Keep this copy")
+    with served_node(*PAST[:-4], *[{**SELL, "price": "99"}] * 9) as url:
+        assert_refused(url, file, "has rows that the cluster does not have")
+    with served_node(*PAST, prepare=lambda node: node.recover()) as url:
+        assert_refused(url, file, "another one, or restored")
+
+
+def test_it_goes_past_a_gap_only_if_it_is_told_to(file):
+    def lose_history(node):
+        with node.by_snapshot():
+            node.execute(creation_of(ADMIN, "*"))
+
+    with served_node(*PAST, prepare=lose_history) as url:
+        with connect(url) as client:
+            client.submit_many(MORE)
+            balance = client.balances(account="alice", asset="USD")[0]["balance"]
+        assert "or give --accept-gaps" in follow(url, file).stderr
+        assert run(file, "SELECT count(*) FROM trades") == [(7,)]
+        finished = follow(url, file, "--accept-gaps")
+    assert json.loads(finished.stdout)["has_gaps"]
+    assert "warning: the copy lacks the log indexes" in finished.stderr
+    assert run(file, "SELECT last_index - first_index FROM raftbook_gaps") == [(0,)]
+    assert run(file, "SELECT balance FROM balances WHERE account = 'alice' AND asset = 'USD'") == [(balance,)]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "words"),
+    [
+        (["copy.csv"], 2, "a file that ends in .sqlite or .db"),
+        (["mysql://me:hidden@127.0.0.1/a.db"], 2, "begins with postgresql://"),
+        (["postgresql://me:hid@hidden@127.0.0.1/a"], 2, "Put the password into PGPASSWORD"),
+        (["postgresql://me:hidden%zz@127.0.0.1/a"], 2, "Put the password into PGPASSWORD"),
+        (["copy.db", "--schema", "a"], 2, "SQLite has no schemas"),
+        (["missing/copy.db"], 1, "check the file and its folder"),
+        (["text.db"], 1, "not a database"),
+    ],
+)
+def test_a_wrong_target_is_explained_without_its_password(tmp_path, monkeypatch, arguments, code, words):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "text.db").write_text("a letter\n" * 100)
+    with served_node() as url:
+        finished = follow(url, *arguments)
+    assert finished.exit_code == code
+    assert words in finished.stderr
+    assert "hidden" not in finished.stderr
+    assert (tmp_path / "text.db").read_text() == "a letter\n" * 100
+
+
+def test_prometheus_reads_the_lag():
+    lag, (port,) = Lag(tells_progress=False, tells_end=False), free_ports(1)
+    lag.serve(f"127.0.0.1:{port}")
+    lag.copied(41, 50, behind_s=3_000)
+    figures = dict(
+        re.findall(r"^(\w+) (.*)$", httpx.get(f"http://127.0.0.1:{port}/metrics", trust_env=False).text, re.MULTILINE)
+    )
+    assert float(figures["raftbook_follower_lag_seconds"]) >= 3_000
+    assert float(figures["raftbook_follower_log_index"]) == 41

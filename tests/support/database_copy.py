@@ -1,0 +1,50 @@
+"""Compares a copy in a database with the exports of its cluster."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from decimal import Decimal
+
+from cli.display.spreadsheet import COLUMNS, kinds_of_columns
+from raftbook.client import connect
+
+_READ = {"decimal": Decimal, "flag": bool, "integer": int, "time": int, "text": str}
+
+
+def _exact(what, rows):
+    readers = [_READ[kind] for kind in kinds_of_columns(what).values()]
+    return Counter(
+        tuple(
+            None if value is None and read is not bool else read(value)
+            for read, value in zip(readers, row, strict=True)
+        )
+        for row in rows
+    )
+
+
+def assert_equals_exports(database, url, raftbook, api_key=None):
+    """Returns the number of rows of each table. `raftbook` runs a command at the cluster, and returns its output."""
+    with connect(url, api_key=api_key) as client:
+        balances = {(one["account"], one["asset"]): Decimal(one["balance"]) for one in client.balances()}
+    counts = {}
+    for what in COLUMNS:
+        accounts = sorted({account for account, _ in balances}) if what == "ledger" else [None]
+        exported = [
+            json.loads(line)
+            for account in accounts
+            for line in raftbook(
+                "history", "export", "--what", what, "--format", "jsonl", *(("--account", account) if account else ())
+            ).splitlines()
+        ]
+        names = [f'"{name}_ns"' if kind == "time" else f'"{name}"' for name, kind in kinds_of_columns(what).items()]
+        copied = database.execute(f"SELECT {', '.join(names)} FROM {what}").fetchall()
+        assert _exact(what, copied) == _exact(what, (map(row.get, COLUMNS[what]) for row in exported)), what
+        counts[what] = len(copied)
+    held = {
+        (account, asset): Decimal(balance) for account, asset, balance in database.execute("SELECT * FROM balances")
+    }
+    assert {key: value for key, value in held.items() if value} == {
+        key: value for key, value in balances.items() if value
+    }
+    return counts

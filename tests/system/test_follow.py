@@ -1,0 +1,135 @@
+"""`raftbook history follow` copies each row into a real PostgreSQL exactly once, whatever is killed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import subprocess
+from collections import Counter
+from decimal import Decimal
+
+import psycopg
+
+from raftbook.client import connect
+from raftbook.trials.processes.local_cluster import ACME, PROJECT_FOLDER
+from raftbook.vocabulary.commands import AddAsset, Deposit
+from raftbook.vocabulary.types import Number
+from tests.support.database_copy import assert_equals_exports
+from tests.support.postgres import PASSWORD, postgres
+from tests.system.clients import Clients, accounts_of, wait_for
+from tests.system.raftbook_command import command_of, environment, raftbook
+
+MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
+VOLUME, FEES, PROOF = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)
+MARKET = {
+    "assets": [AddAsset("COIN", 0), AddAsset("USD", 2)],
+    "instruments": [ACME._replace(base_asset="COIN", quote_asset="USD", taker_fee=Number(1, 1), fee_account="venue")],
+    "deposits": [Deposit(name, asset, Number(10**9, 0), asset) for name in accounts_of(4) for asset in ("COIN", "USD")],
+}
+SCHEMA = "Our Venue"
+COUNTS = "SELECT (SELECT count(*) FROM trades), count(*), (SELECT count(DISTINCT trade_id) FROM ledger) FROM fills"
+
+
+def opened(server):
+    return psycopg.connect(server.url, autocommit=True, options=r'-c search_path="Our\ Venue"')
+
+
+async def test_the_tables_equal_the_exports_after_follower_database_and_leader_were_killed(make_cluster, tmp_path):
+    cluster = make_cluster(**MARKET)
+    leader = await cluster.start_and_elect()
+    url, log = ",".join(map(cluster.url, [leader, *cluster.others(leader)])), tmp_path / "followers.log"
+
+    def run(*arguments):
+        finished = raftbook(*arguments, "--url", url, folder=tmp_path)
+        assert finished.returncode == 0, finished.stderr
+        return finished.stdout
+
+    with postgres() as server, contextlib.ExitStack() as stack:
+        follow = ("history", "follow", server.url, "--schema", SCHEMA)
+
+        def start():
+            output = stack.enter_context(log.open("a"))
+            process = subprocess.Popen(command_of(*follow, "--url", url), env=environment(), stderr=output)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return process
+
+        def copied():
+            """A reader never sees a trade without its fills and ledger lines."""
+            with opened(server) as database, contextlib.suppress(psycopg.errors.UndefinedTable):
+                trades, fills, in_ledger = database.execute(COUNTS).fetchone()
+                assert (fills, in_ledger) == (2 * trades, trades)
+                return trades
+            return 0
+
+        async def goes_on():
+            before = copied()
+            await wait_for(lambda: copied() > before + 20, "more trades in the database")
+
+        async with Clients(cluster) as clients, clients.trading():
+            first, second = start(), start()
+            await wait_for(lambda: log.read_text().count("up to date") == 2, "both followers")
+            await goes_on()
+            await asyncio.to_thread(server.kill)
+            await wait_for(lambda: "trying again" in log.read_text(), "that a follower notices it")
+            await asyncio.to_thread(server.start)
+            await goes_on()
+            first.kill()
+            cluster.kill(leader)
+            await goes_on()
+            assert second.poll() is None, log.read_text()
+            second.kill()
+            cluster.start(leader)
+            start()
+            await goes_on()
+        await cluster.wait_for_rest()
+        await asyncio.to_thread(run, *follow, "--once")
+        assert PASSWORD not in log.read_text()
+        with opened(server) as database:
+            counts = await asyncio.to_thread(assert_equals_exports, database, url, run)
+            assert counts["trades"] > 80
+            await asyncio.to_thread(assert_the_queries_of_the_manual, database, url)
+
+
+def assert_the_queries_of_the_manual(database, url):
+    (last_day,) = database.execute("SELECT max(timestamp) FROM trades").fetchone()  # The test may pass midnight.
+    day_ns, fees = 86_400 * 10**9, Counter()
+    with connect(url) as client:
+        fills = [fill for page in client.history("fills") for fill in page]
+    for fill in fills:
+        fees[fill["account"], "USD"] += Decimal(fill["fee"])
+    today = [
+        one for one in fills if one["side"] == "buy" and one["timestamp"] // day_ns == fills[-1]["timestamp"] // day_ns
+    ]
+    quantity = sum(Decimal(fill["quantity"]) for fill in today)
+    value = sum(Decimal(fill["quantity"]) * Decimal(fill["price"]) for fill in today)
+    assert database.execute(VOLUME.replace("now()", "%s"), [last_day]).fetchall() == [
+        ("ACME", len(today), quantity, value)
+    ]
+    assert {(account, asset): total for account, asset, total in database.execute(FEES)} == +fees != {}
+    assert database.execute(PROOF).fetchall() == []
+    database.execute("DELETE FROM ledger WHERE id = 1")
+    assert len(database.execute(PROOF).fetchall()) == 1
+
+
+async def test_a_wrong_password_and_tables_of_others_stop_it(make_cluster, tmp_path):
+    cluster = make_cluster(node_count=1)
+    await cluster.start_and_elect()
+
+    def follow(target, **variables):
+        arguments = ("history", "follow", target, "--once", "--url", cluster.url("n1"))
+        return raftbook(*arguments, folder=tmp_path, variables=variables)
+
+    with postgres() as server, psycopg.connect(server.url, autocommit=True) as database:
+        refused = follow(server.url.replace(PASSWORD, "mistyped"))
+        assert (refused.returncode, "password authentication failed" in refused.stderr) == (1, True)
+        assert "mistyped" not in refused.stderr
+        database.execute("CREATE TABLE orders (pizza text)")
+        refused = follow(server.url)
+        assert (refused.returncode, "has a table orders that raftbook did not make" in refused.stderr) == (1, True)
+        assert database.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'").fetchall() == [
+            ("orders",)
+        ]
+        database.execute("DROP TABLE orders")
+        assert follow(server.url.replace(f":{PASSWORD}", ""), PGPASSWORD=PASSWORD).returncode == 0
