@@ -42,7 +42,7 @@ from raftbook_bench.kit.processes import (
     started,
     three_nodes,
 )
-from raftbook_bench.stock_node import run_node
+from raftbook_bench.kit.stock_node import run_node
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
 VOTERS: Final = 3

@@ -87,7 +87,7 @@ async def measure_following(bench: Bench) -> list[Measurement]:
             )
             await fill(f"http://{leader.address}", orders)
             command = (sys.executable, "-m", "cli", "history", "follow", *arguments, "--url", f"http://{other.address}")
-            began_at = time.perf_counter()
+            began_at, node_s = time.perf_counter(), cpu_seconds(other.process_id)
             async with started(*command, log=log) as follower:
                 await until_copied(count // 2)
                 at_half = memory_bytes(follower, "VmHWM")
@@ -95,6 +95,7 @@ async def measure_following(bench: Bench) -> list[Measurement]:
                 figures = {
                     "trades_per_s": round(count / (time.perf_counter() - began_at)),
                     "follower_cpu_us_per_trade": round(1e6 * cpu_seconds(follower) / count, 1),
+                    "node_cpu_us_per_trade": round(1e6 * (cpu_seconds(other.process_id) - node_s) / count, 1),
                     "memory_at_half_mib": round(at_half / 2**20),
                     "memory_at_end_mib": round(memory_bytes(follower, "VmHWM") / 2**20),
                 }

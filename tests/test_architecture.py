@@ -29,7 +29,7 @@ def units_in_order() -> list[str]:
 
 UNITS = units_in_order()
 ENGINE = "raftbook.engine"
-STOCK_NODE = "raftbook_bench.stock_node"
+STOCK_NODE = "raftbook_bench.kit.stock_node"
 
 PURE = {
     "raftbook.errors": (),
@@ -111,7 +111,7 @@ PYSYNCOBJ_IMPORTERS = (
     "raftbook.cluster.replication.syncobj",
     # Stock PySyncObj as the benchmark's yardstick: a script of its own process, which imports nothing of raftbook,
     # since syncobj changes PySyncObj for all of a process.
-    "raftbook_bench.stock_node",
+    "raftbook_bench.kit.stock_node",
 )
 
 

@@ -456,7 +456,7 @@ def test_wrong_usage_is_refused_in_a_sentence(arguments, words):
 
 def test_what_is_compared_with_is_the_original():
     """raftbook's `replication.syncobj` changes PySyncObj for the whole process that imports it."""
-    code = "import raftbook_bench.kit.processes, raftbook_bench.stock_node, sys; print(*sys.modules)"
+    code = "import raftbook_bench.kit.processes, raftbook_bench.kit.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert "pysyncobj" in loaded.stdout.split()
     assert "raftbook.cluster.replication.syncobj" not in loaded.stdout.split()
