@@ -49,8 +49,7 @@ _QUOTE: Final = ord('"')
 class _Order:
     """What an order or a cancel keeps of its message for the answer."""
 
-    def __init__(self, name: str, message_id: object, shows_limits: bool | None, submission: Submission) -> None:
-        self.name = name
+    def __init__(self, message_id: object, shows_limits: bool | None, submission: Submission) -> None:
         self.message_id = message_id
         self.shows_limits = shows_limits
         self.submission = submission
@@ -104,7 +103,7 @@ class OpenRequests:
         known = REQUESTS_BY_NAME.get(method_of(message))
         if known is None or not (known is _PLACE or known is _CANCEL) or self._unbegun_count > 0:
             return False
-        if self._backend.rules is not None:  # Only `Backend.answer` keeps all of them.
+        if self._backend.rules is not None:  # Only `Backend.answer` checks the rules of an exchangeInfo.
             return False
         try:
             given = texts_of(message.params)
@@ -126,7 +125,7 @@ class OpenRequests:
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
-        request = Request(submission.command, TIMEOUT_S, _Order(known.name, message_id, shows_limits, submission))
+        request = Request(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
         request.caller = caller
         self._orders.append(request)
         self._order_count += 1
@@ -186,12 +185,11 @@ class OpenRequests:
         if not execution.accepted:
             self._say_fault(order.message_id, refusal_in(execution), order.shows_limits)
             return
-        self._backend.limits.count_success(order.name)
         result = order.submission.answer(execution)
         if result is None:
             self._run(self._answer_from_history(order, execution))
         else:
-            self.say(order.message_id, _Raw(result), order.shows_limits, order.submission.command.account)
+            self.say(order.message_id, _Raw(result), order.shows_limits, None)
 
     async def _answer_from_history(self, order: _Order, execution: Execution) -> None:
         try:
@@ -199,7 +197,7 @@ class OpenRequests:
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(order.message_id, error, order.shows_limits)
         else:
-            self.say(order.message_id, _Raw(result), order.shows_limits, order.submission.command.account)
+            self.say(order.message_id, _Raw(result), order.shows_limits, None)
 
     def say(self, message_id: object, result: object, shows_limits: bool | None, account: str | None) -> None:
         """A result that is `bytes` is JSON whose times have the unit of the connection already."""

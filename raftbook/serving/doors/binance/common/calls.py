@@ -120,7 +120,7 @@ class Call:
 
 
 def rules_of(reads: Reads) -> Rules | None:
-    """Those of `[binance] exchange_info`. With them, a node is as exact as Binance in all requests and answers."""
+    """The rules of `[binance] exchange_info`, if it is set. A node with rules checks requests as Binance does."""
     text = reads.config.binance.exchange_info
     return None if text is None else cached_rules(text)
 
