@@ -121,6 +121,7 @@ class Director:
         return self.announcement() | {
             "still": self.plan.is_still,
             "faults": self._faults.waiting(time.monotonic()),
+            "unused_faults": self._faults.unused(time.monotonic()),
             "orders": reports[0][0] if reports else [],
             "refusals": [refusal for _, refusals in reports for refusal in refusals],
             "unknown_requests": sum(map(Counter, await self._nodes.call_all("unknown_requests")), Counter[str]()),

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass
 from typing import Annotated, Final, Literal, NamedTuple, get_args
 
 import msgspec
 
 from raftbook.errors import ProblemError
+from raftbook.serving.doors.binance.common import errors
 
 Kind = Literal[
     "unavailable",
@@ -25,38 +27,43 @@ Kind = Literal[
 ]
 
 KINDS: Final = get_args(Kind)
+METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
+READS: Final = ("GET", "HEAD", "OPTIONS")
 MOST_FAULTS: Final = 100
 MOST_SECONDS: Final = 86_400
 OF_STREAMS: Final = ("silence", "lost_events")
 """These affect the streams that are open, and wait for no request."""
 ORDER_READS: Final = ("/api/v3/order", "/api/v3/openOrders", "/api/v3/allOrders")
 
-ERRORS: Final = {
-    -1000: (500, "An unknown error occurred while processing the request."),
-    -1001: (503, "Internal error; unable to process your request. Please try again."),
-    -1002: (401, "You are not authorized to execute this request."),
-    -1003: (429, "Too many requests queued."),
-    -1006: (500, "An unexpected response was received from the message bus. Execution status unknown."),
-    -1007: (504, "Timeout waiting for response from backend server. Send status unknown; execution status unknown."),
-    -1008: (503, "Server is currently overloaded with other requests. Please try again in a few minutes."),
-    -1013: (400, "Filter failure: NOTIONAL"),
-    -1015: (429, "Too many new orders."),
-    -1016: (503, "This service is no longer available."),
-    -1020: (404, "This operation is not supported."),
-    -1021: (400, "Timestamp for this request is outside of the recvWindow."),
-    -1022: (400, "Signature for this request is not valid."),
-    -1121: (400, "Invalid symbol."),
-    -2010: (400, "Account has insufficient balance for requested action."),
-    -2011: (400, "Unknown order sent."),
-    -2013: (400, "Order does not exist."),
-    -2014: (401, "API-key format invalid."),
-    -2015: (401, "Invalid API-key, IP, or permissions for action."),
-}
-"""The codes of the fault `error`, with the status and the text of each."""
+_ERRORS: Final = (
+    errors.INTERNAL,
+    errors.UNAVAILABLE,
+    errors.UNAUTHORIZED,
+    errors.UNSUPPORTED,
+    errors.LATE,
+    errors.WRONG_SIGNATURE,
+    errors.INVALID_SYMBOL,
+    errors.NOT_CANCELED,
+    errors.UNKNOWN_ORDER,
+    errors.BAD_KEY,
+    errors.REFUSED_KEY,
+    errors.Fault(429, -1003, "Too many requests queued."),
+    errors.Fault(500, -1006, "An unexpected response was received from the message bus. Execution status unknown."),
+    errors.Fault(
+        504, -1007, "Timeout waiting for response from backend server. Send status unknown; execution status unknown."
+    ),
+    errors.Fault(503, -1008, "Server is currently overloaded with other requests. Please try again in a few minutes."),
+    errors.Fault(400, -1013, "Filter failure: NOTIONAL"),
+    errors.Fault(429, -1015, "Too many new orders."),
+    errors.Fault(503, -1016, "This service is no longer available."),
+    errors.Fault(400, -2010, "Account has insufficient balance for requested action."),
+)
+ERRORS: Final = {error.code: error for error in sorted(_ERRORS, key=lambda error: -error.code)}
+"""The answers of the fault `error`, by their codes."""
 
 
 class _Fields(NamedTuple):
-    allowed: tuple[str, ...] = ("path", "count", "seconds")
+    allowed: tuple[str, ...] = ("path", "method", "count", "seconds")
     needed: str | None = None
 
 
@@ -68,7 +75,7 @@ _FIELDS: Final = {
     "silence": _Fields(("path", "seconds"), "seconds"),
     "lost_events": _Fields(("path", "count")),
     "lagging_reads": _Fields(("seconds",), "seconds"),
-    "error": _Fields(("path", "count", "seconds", "code"), "code"),
+    "error": _Fields(("path", "method", "count", "seconds", "code"), "code"),
 }
 
 
@@ -76,10 +83,11 @@ class Fault(msgspec.Struct, forbid_unknown_fields=True):
     """The body of `POST /sandbox/faults`. docs/sandbox.md says what `seconds` means for each kind."""
 
     kind: Kind
-    path: Annotated[str, msgspec.Meta(pattern=r"^[^?\s]{1,200}\Z")] | None = None
+    path: Annotated[str, msgspec.Meta(min_length=1, max_length=200)] | None = None
     count: Annotated[int, msgspec.Meta(ge=1, le=10**9)] | None = None
     seconds: Annotated[float, msgspec.Meta(ge=0, le=MOST_SECONDS)] | None = None
     code: int | msgspec.UnsetType = msgspec.UNSET
+    method: str | msgspec.UnsetType | None = msgspec.UNSET
 
     def check(self) -> None:
         """Raises a 400 problem if a field is missing, or would have no effect."""
@@ -93,57 +101,85 @@ class Fault(msgspec.Struct, forbid_unknown_fields=True):
                 raise ProblemError(400, "malformed", f"{field}: the fault {self.kind} has none; leave it out")
         if self.kind == "error" and self.code not in ERRORS:
             raise ProblemError(400, "malformed", f"code: expected one of {', '.join(map(str, ERRORS))}")
+        if isinstance(self.method, str) and self.method not in METHODS:
+            raise ProblemError(400, "malformed", f"method: expected one of {', '.join(METHODS)}")
+        if self.path and ("://" in self.path or any(char == "?" or char.isspace() for char in self.path)):
+            detail = "path: expected the end of a path, such as /order, without a method, a host, a query or blanks"
+            raise ProblemError(400, "malformed", detail)
 
 
 class Visitor(msgspec.Struct):
-    """What decides whether a fault affects a request. One on Binance's WebSocket API has its path over HTTP."""
+    """A request, as faults see it. A request on Binance's WebSocket API has the path and method of its HTTP form."""
 
     path: str
-    is_read: bool
+    method: str
     is_signed: bool
     is_for_binance: bool = True
 
 
+@dataclass
+class _Waiting:
+    fault: Fault
+    ends_at: float = math.inf
+    is_used: bool = False
+
+
 class Faults:
-    """Those that wait for requests, in the order in which they were asked for. A request meets one at most."""
+    """The faults that wait for requests, oldest first. At most one fault affects a request."""
 
     def __init__(self) -> None:
-        self._waiting: list[tuple[Fault, float]] = []
-        """Each with the time at which it ends."""
+        self._waiting: list[_Waiting] = []
+
+    def _current(self, now: float) -> list[_Waiting]:
+        self._waiting = [one for one in self._waiting if one.fault.count != 0 and now < one.ends_at]
+        return self._waiting
 
     def waiting(self, now: float) -> list[Fault]:
-        self._waiting = [(fault, end) for fault, end in self._waiting if fault.count != 0 and now < end]
-        return [fault for fault, _ in self._waiting]
+        return [one.fault for one in self._current(now)]
+
+    def unused(self, now: float) -> list[Fault]:
+        """The faults that still wait, and have affected no request."""
+        return [one.fault for one in self._current(now) if not one.is_used]
 
     def add(self, fault: Fault, now: float) -> None:
+        """Adds a fault. A new `lagging_reads` replaces the old one."""
+        if fault.kind == "lagging_reads":
+            self._waiting = [one for one in self._waiting if one.fault.kind != fault.kind]
         if len(self.waiting(now)) >= MOST_FAULTS:
             detail = f"{MOST_FAULTS} faults wait for requests already; end them with DELETE /sandbox/faults"
             raise ProblemError(409, "too_many_faults", detail)
         if fault.kind in ("unavailable", "lost_answer", "error") and fault.seconds is not None:
-            self._waiting.append((fault, now + fault.seconds))
+            self._waiting.append(_Waiting(fault, now + fault.seconds))
         elif fault.kind == "lagging_reads":
-            self._waiting.append((fault, math.inf))
+            self._waiting.append(_Waiting(fault))
         else:
-            self._waiting.append((msgspec.structs.replace(fault, count=fault.count or 1), math.inf))
+            self._waiting.append(_Waiting(msgspec.structs.replace(fault, count=fault.count or 1)))
 
     def take(self, visitor: Visitor, now: float) -> Fault | None:
         """The fault of this request. Only signed requests use up `clock`, and `lagging_reads` gives way to others."""
         lasting = None
-        for fault in self.waiting(now):
+        for one in self._current(now):
+            fault = one.fault
             if not _affects(fault, visitor):
                 continue
             if fault.kind == "lagging_reads" or (fault.kind == "clock" and not visitor.is_signed):
-                lasting = lasting or fault
+                lasting = lasting or one
             else:
+                one.is_used = True
                 if fault.count is not None:
                     fault.count -= 1
                 return msgspec.structs.replace(fault, count=None)
-        return lasting
+        if lasting is None:
+            return None
+        lasting.is_used = True
+        return lasting.fault
 
 
 def _affects(fault: Fault, visitor: Visitor) -> bool:
     if fault.kind == "lagging_reads":
-        return visitor.is_read and visitor.path in ORDER_READS
-    if fault.kind == "lost_answer" and fault.path is None:
-        return not visitor.is_read
+        return visitor.method in READS and visitor.path in ORDER_READS
+    if fault.method and fault.method != visitor.method:
+        return False
+    if fault.kind == "lost_answer" and fault.path is None and not fault.method:
+        return visitor.method not in READS
     return visitor.path.endswith(fault.path or "") and (visitor.is_for_binance or fault.kind != "error")

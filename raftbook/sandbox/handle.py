@@ -169,7 +169,7 @@ class Sandbox:
         self._ask("POST", "/price", move, wait_s=over_s or 0)
 
     def fail(self, kind: str, **options: object) -> dict[str, Any]:
-        """Makes the next requests go wrong. The `options` are `path`, `count`, `seconds` and `code`.
+        """Makes the next requests go wrong. The `options` are `path`, `method`, `count`, `seconds` and `code`.
 
         Returns the fault. That of `kill_leader` names the node that was `killed`.
         """
@@ -187,10 +187,14 @@ class Sandbox:
         """The requests to Binance's API that the sandbox did not know, each with how often it came."""
         return dict(self._ask("GET", "")["unknown_requests"])
 
+    def unused_faults(self) -> list[str]:
+        """The faults that still wait and have affected no request, each as JSON text."""
+        return [*map(_fault_text, self._ask("GET", "")["unused_faults"])]
+
     def report(self) -> str:
         """The last orders and refusals of all accounts but the traders, and the faults that no request has met."""
         state = self._ask("GET", "")
-        state["faults"] = [json.dumps({name: told for name, told in one.items() if told}) for one in state["faults"]]
+        state["faults"] = [*map(_fault_text, state["faults"])]
         titles = {"orders": "last orders", "refusals": "last refusals", "faults": "faults that still wait"}
         parts = ["\n  ".join([f"{title}:", *state[name]]) for name, title in titles.items() if state[name]]
         return "\n".join(parts) or "no orders and no refusals"
@@ -203,9 +207,10 @@ class Sandbox:
                     node.request(method, f"/sandbox{path}", None if body is None else json.dumps(body, default=str))
                     response = node.getresponse()
                     document: dict[str, Any] = json.loads(response.read())
-                except ConnectionRefusedError:
-                    continue
                 except (OSError, HTTPException) as error:
+                    # A read is safe to repeat. In `sandbox run`, the relay accepts and closes for a node that is down.
+                    if isinstance(error, ConnectionError if method == "GET" else ConnectionRefusedError):
+                        continue
                     raise OutcomeUnknownError(f"{url} did not answer {method} /sandbox{path}: {error}") from error
             if response.status >= 400:
                 raise ProblemError(response.status, document["code"], document["detail"])
@@ -213,3 +218,7 @@ class Sandbox:
                 self._asked_last = url
             return document
         raise UnreachableError("the sandbox has ended; `close` prints why")
+
+
+def _fault_text(fault: Mapping[str, object]) -> str:
+    return json.dumps({name: value for name, value in fault.items() if value})

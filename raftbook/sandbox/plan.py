@@ -44,6 +44,9 @@ from raftbook.vocabulary.commands import AddInstrument
 
 MOST_SYMBOLS: Final = 50
 """The past of each takes about half a second to trade."""
+_FOR_MORE: Final = (
+    ". For other symbols, save https://api.binance.com/api/v3/exchangeInfo in a file, and give it to --exchange-info"
+)
 _MOST_NODES: Final = 9
 _MOST_SPEED: Final = 1_000_000
 _LEAST_TICKS: Final = 10
@@ -95,9 +98,8 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     instruments += added
     rules_by_instrument |= added
     if wanted:
-        check_symbols(
-            wanted, [one.symbol for one in instruments], options.config or "without --exchange-info, a sandbox"
-        )
+        source, advice = (options.config, "") if options.config else ("without --exchange-info, a sandbox", _FOR_MORE)
+        check_symbols(wanted, [one.symbol for one in instruments], source, advice)
         instruments = [one for one in instruments if one.symbol in wanted]
     pairs = pairs_of(instruments)
     _check_pairs(pairs, recordings)
@@ -140,7 +142,7 @@ def _check(options: Options) -> None:
     if options.config is not None and options.exchange_info is not None:
         raise ConfigError("--config and --exchange-info both say what is traded; leave one out")
     if options.still and (options.prices or options.speed != 1):
-        raise ConfigError("--prices and --speed need a market that moves; leave them out, or --still")
+        raise ConfigError("--prices and --speed need a market that moves; remove --still, or remove these options")
 
 
 def _nodes(options: Options) -> tuple[NodeConfig, ...]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
+import warnings
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
 
@@ -36,10 +38,17 @@ def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> It
 
 @pytest.fixture
 def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
-    """A still sandbox, as it was at its start. All tests of a process share it."""
+    """A still sandbox, as it was at its start. All tests of a process share it.
+
+    It warns if a fault of the test has affected no request.
+    """
     _raftbook_sandbox_process.reset()
     yield _raftbook_sandbox_process
     _raftbook_sandbox_process.close_clients()
+    with contextlib.suppress(RaftbookError):  # If the sandbox has ended, the next reset says so.
+        for fault in _raftbook_sandbox_process.unused_faults():
+            text = f"the fault {fault} affected no request; check its path and method, or call end_faults()"
+            warnings.warn(pytest.PytestWarning(text), stacklevel=1)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -9,7 +9,7 @@ import pytest
 from raftbook.sandbox.nodes.limits import FIRST_BAN_S, REFUSALS_UNTIL_BAN, BinanceLimits
 from raftbook.sandbox.weights import weight_of
 from raftbook.serving.doors.binance.common.errors import BinanceError
-from raftbook.serving.doors.binance.ws_api import _OWN_REQUESTS
+from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS
 from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME
 
 
@@ -37,7 +37,7 @@ def symbols(count):
 
 
 def test_every_request_has_a_weight():
-    assert [name for name in (*REQUESTS_BY_NAME, *_OWN_REQUESTS) if weight_of(name, {}) is None] == []
+    assert [name for name in (*REQUESTS_BY_NAME, *OWN_REQUESTS) if weight_of(name, {}) is None] == []
 
 
 @pytest.mark.parametrize(

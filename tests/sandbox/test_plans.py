@@ -105,6 +105,7 @@ def test_the_price_of_a_dollar_moves_no_other_price_in_dollars():
     [
         ({"symbols": ("BTCUSD",)}, "no symbol BTCUSD; it has BTCUSDT"),
         ({"exchange_info": "info.json", "symbols": ("SHIBUSD",)}, "it has SHIBUSDT"),
+        ({"symbols": ("SOLUSDT",)}, "save https://api.binance.com/api/v3/exchangeInfo in a file"),
         ({"exchange_info": "all.json"}, "51 symbols, .* --symbols C0USDT,C1USDT"),
         ({"exchange_info": "XRP_ETH-1m.csv"}, "is no answer of exchangeInfo"),
         ({"exchange_info": "missing.json"}, "cannot be read"),
@@ -130,7 +131,7 @@ def test_a_port_in_use_is_told(plan):
 
 
 def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_ends_in_time():
-    faults, read, order = Faults(), Visitor("/time", True, False), Visitor("/order", False, True)
+    faults, read, order = Faults(), Visitor("/time", "GET", False), Visitor("/order", "POST", True)
     faults.add(Fault("lost_answer"), 0)
     assert [faults.take(one, 0) for one in (read, order, order)] == [None, Fault("lost_answer"), None]
     faults.add(Fault("unavailable", seconds=5), 0)
@@ -147,3 +148,11 @@ def test_the_plugin_imports_nothing_of_weight():
 
 def test_pytest_does_not_rewrite_raftbook_for_the_sake_of_the_plugin():
     assert "@pytest_ar" not in vars(traders)
+
+
+def test_a_second_lagging_reads_replaces_the_first():
+    faults = Faults()
+    for seconds in (600, 1):
+        faults.add(Fault("lagging_reads", seconds=seconds), 0)
+    assert faults.take(Visitor("/api/v3/order", "GET", True), 0).seconds == 1
+    assert (len(faults.waiting(0)), faults.unused(0)) == (1, [])

@@ -44,8 +44,9 @@ def read_exchange_info(path: Path, wanted: Collection[str]) -> Rules:
     return Rules(tuple(chosen), rules.exchange_filters)
 
 
-def check_symbols(wanted: Collection[str], known: Collection[str], source: str) -> None:
+def check_symbols(wanted: Collection[str], known: Collection[str], source: str, advice: str = "") -> None:
     for symbol in wanted:
         if symbol not in known:
             near = nearest(symbol, known) or list(known)[:5]
-            raise ConfigError(f"{source} has no symbol {symbol[:40]}; it has {', '.join(near) or 'none'}, for example")
+            examples = ", ".join(near) or "none"
+            raise ConfigError(f"{source} has no symbol {symbol[:40]}; it has {examples}, for example{advice}")

@@ -26,7 +26,10 @@ _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _NO_LIMIT: Final = Decimal(9_000_000_000)
 """The upper limits of a symbol for recorded prices. Some clients cannot read larger numbers."""
 _MOST_DIGITS: Final = 5
-"""However cheap such a symbol is, one order can be worth 10**5 of its quote asset."""
+"""The `maxQty` of such a symbol is worth at least 10**5 of its quote asset.
+
+Binance's API refuses a `quantity` above about 92 billion even if `maxQty` is larger. /v1 has no such limit.
+"""
 _USUAL_TICKS: Final = 10_000
 """The first price, in ticks, of an asset that `_KNOWN` lacks."""
 

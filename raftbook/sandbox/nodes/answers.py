@@ -7,7 +7,6 @@ from typing import Any, Final
 from raftbook.errors import ProblemError
 from raftbook.sandbox.faults import ERRORS, Fault
 from raftbook.sandbox.nodes.limits import banned, too_much_weight
-from raftbook.serving.doors.binance.common import errors
 from raftbook.serving.doors.binance.common.errors import UNKNOWN_ORDER, BinanceError, fault_of
 
 _RETRY_AFTER_S: Final = 1.0
@@ -32,8 +31,8 @@ def problem_for(fault: Fault) -> ProblemError:
 def error_for(fault: Fault, now: float) -> BinanceError:
     """The answer of Binance's API."""
     if isinstance(fault.code, int):
-        status, text = ERRORS[fault.code]
-        return BinanceError(errors.Fault(status, fault.code, text, _RETRY_AFTER_S if status == 429 else None))
+        error = ERRORS[fault.code]
+        return BinanceError(error._replace(retry_after_s=_RETRY_AFTER_S if error.status == 429 else None))
     if fault.kind == "ban":
         return BinanceError(banned(now, now + _retry_after_s(fault))._replace(retry_after_s=_retry_after_s(fault)))
     if fault.kind == "rate_limit":
@@ -50,7 +49,7 @@ def _retry_after_s(fault: Fault) -> float:
 
 
 def lagging(result: Any, known_until: float) -> Any:
-    """One order or a list, without those that were accepted after this time. Raises BinanceError for the one."""
+    """Removes the orders that were accepted after `known_until`. Raises BinanceError if the result is such an order."""
 
     def is_known(order: dict[str, int]) -> bool:
         return order["time"] / (1e6 if order["time"] > _MICROSECONDS_FROM else 1e3) <= known_until

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import math
 import re
 import time
 from collections import deque
@@ -22,6 +21,7 @@ from raftbook.sandbox.nodes.limits import MESSAGES_A_SECOND
 from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
 from raftbook.serving.doors.binance.common.errors import BinanceError
 from raftbook.serving.doors.binance.websocket import Message
+from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS, ApiSession
 from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME, method_of
 from raftbook.serving.server.client_frames import frame_bytes
 from raftbook.serving.server.conversation import POLICY_VIOLATION, TRY_AGAIN_LATER, Begin, Socket
@@ -103,14 +103,14 @@ class SandboxConversation:
             message = msgspec.json.decode(raw, type=Message)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
             return context
-        request = REQUESTS_BY_NAME.get(method_of(message))
-        if request is None or setting.fault_of is None:
+        visitor = _visitor_of(method_of(message))
+        if visitor is None or setting.fault_of is None:
             return context
-        fault = await setting.fault_of(Visitor(request.path, request.method == "GET", request.role is not None))
+        fault = await setting.fault_of(visitor)
         if fault is None:
             return context
         if fault.kind in REFUSING:
-            socket.refuse(message.id, error_for(fault, time.time()))
+            cast("ApiSession", self._door).refuse(message, error_for(fault, time.time()))
             return None
         seconds = fault.seconds or 0.0
         ahead_ns = [round(seconds * 1e9)] if fault.kind == "clock" else []
@@ -124,7 +124,8 @@ class SandboxConversation:
                 if fault.kind == "lagging_reads" and "result" in answer:
                     answer["result"] = lagging(answer["result"], time.time() - seconds)
             except BinanceError as error:
-                socket.refuse(message.id, error)
+                answer.pop("result", None)
+                socket.say(answer | {"status": error.fault.status, "error": error.fault.to_json()})
             else:
                 asyncio.get_running_loop().call_later(seconds if fault.kind == "delay" else 0, socket.say, answer)
 
@@ -138,10 +139,19 @@ class SandboxConversation:
         await self._door.closed()
 
 
+def _visitor_of(name: str) -> Visitor | None:
+    """Describes a request on /ws-api. If it has no HTTP form, its name is its path, and it counts as a read."""
+    if (request := REQUESTS_BY_NAME.get(name)) is not None:
+        return Visitor(request.path, request.method, request.role is not None)
+    own = OWN_REQUESTS.get(name)
+    return None if own is None else Visitor(name, "GET", own.role is not None)
+
+
 class FaultySocket:
     """The socket as the door sees it. It can lose events and change answers. Only answers have an `id`.
 
-    A socket is held for one work at a time. So while `works` is a list, those of the door wait in it.
+    The real socket can wait for only one coroutine at a time. While `works` is a list, `hold` adds the door's
+    coroutines to that list, and the caller awaits them.
     """
 
     def __init__(self, socket: Socket) -> None:
@@ -196,10 +206,3 @@ class FaultySocket:
 
     def say(self, answer: dict[str, Any]) -> None:
         self._socket.write_frames(text_frame(msgspec.json.encode(answer)))
-
-    def refuse(self, message_id: object, error: BinanceError) -> None:
-        fault, now = error.fault, time.time()
-        if fault.retry_after_s is not None:
-            retry_at = math.ceil((now + fault.retry_after_s) * 1000)
-            fault = fault._replace(data={"serverTime": int(now * 1000), "retryAfter": retry_at})
-        self.say({"id": message_id, "status": fault.status, "error": fault.to_json()})

@@ -15,7 +15,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.sandbox.faults import Fault, Visitor
+from raftbook.sandbox.faults import READS, Fault, Visitor
 from raftbook.sandbox.hosts import DERIVATIVE_HOSTS, HOSTS, SPOT_HOSTS
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.nodes import steering, wallet
@@ -34,6 +34,8 @@ from raftbook.serving.server.formats.problems import problem_of, problem_respons
 
 _HOST: Final = "raftbook.host_of_binance"
 """The key in the scope of a request that was sent to one of Binance's hosts."""
+_HAS_FAULT: Final = "raftbook.has_fault"
+"""The key in the scope of a request that a fault refuses before any route is looked up."""
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RECONNECT_S: Final = 10.0
 """For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
@@ -51,12 +53,12 @@ class Layer:
         self.has_faults = False
         """If true, the director is asked whether a request meets a fault."""
         self.unknown_requests: Counter[str] = Counter()
-        """How often each was asked for. A reset keeps them."""
+        """How often each was asked for since the last reset."""
         self._director = director
         self._is_open = asyncio.Event()
         self._requests: set[asyncio.Task[object]] = set()
-        self._sockets: weakref.WeakKeyDictionary[FaultySocket, Scope] = weakref.WeakKeyDictionary()
-        """The handshake of each."""
+        self._sockets: weakref.WeakKeyDictionary[FaultySocket, str] = weakref.WeakKeyDictionary()
+        """The path of each."""
         self._app: ASGIApp
         self._service: SandboxService
         self._limits: BinanceLimits
@@ -70,6 +72,7 @@ class Layer:
     def close(self) -> None:
         """Ends all that is under way. New requests wait."""
         self._is_open.clear()
+        self.unknown_requests.clear()
         if self._sockets:
             self._resumes_at = time.monotonic() + _RECONNECT_S
         self.disconnect("")
@@ -78,16 +81,16 @@ class Layer:
 
     def disconnect(self, path: str) -> None:
         """Ends the WebSockets whose path ends with `path`."""
-        for socket, scope in [*self._sockets.items()]:
-            if scope["path"].endswith(path):
+        for socket, own_path in [*self._sockets.items()]:
+            if own_path.endswith(path):
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")
 
     def disturb_streams(self, fault: Fault) -> int:
         """Starts `silence` or `lost_events` on the open WebSockets of Binance's API. Returns their number."""
         sockets = [
             socket
-            for socket, scope in self._sockets.items()
-            if socket.is_open and _is_for_binance(scope) and scope["path"].endswith(fault.path or "")
+            for socket, path in self._sockets.items()
+            if socket.is_open and _is_path_of_binance(path) and path.endswith(fault.path or "")
         ]
         for socket in sockets:
             if fault.kind == "silence":
@@ -119,7 +122,7 @@ class Layer:
         try:
             await self._serve(scope, receive, send, ahead_ns)
         except BinanceError as error:
-            await refusal(error)(scope, receive, send)
+            await refusal(error, self._limits.weight_headers())(scope, receive, send)
         except RaftbookError as error:
             await _refusal(scope, problem_of(error))(scope, receive, send)
         except asyncio.CancelledError:
@@ -136,6 +139,7 @@ class Layer:
         fault = await self._fault_of_request(scope)
         kind, seconds = (None, 0.0) if fault is None else (fault.kind, fault.seconds or 0.0)
         if fault is not None and (kind in REFUSING or (kind == "lost_answer" and is_handshake(scope))):
+            scope[_HAS_FAULT] = True
             raise _error(scope, fault)
         if is_handshake(scope) and _is_for_binance(scope):
             self._limits.count_connection(is_for_requests=scope["path"] == ws_api.PATH)
@@ -171,11 +175,10 @@ class Layer:
 
     async def _fault_of_request(self, scope: Scope) -> Fault | None:
         """The trading page reads all the time, and would use up every fault."""
-        is_read = scope["method"] in ("GET", "HEAD", "OPTIONS")
-        if is_read and _is_of_browser(scope):
+        if scope["method"] in READS and _is_of_browser(scope):
             return None
         is_signed = header_of(scope, KEY_HEADER) is not None
-        return await self._fault_of(Visitor(scope["path"], is_read, is_signed, _is_for_binance(scope)))
+        return await self._fault_of(Visitor(scope["path"], scope["method"], is_signed, _is_for_binance(scope)))
 
     async def _fault_of(self, visitor: Visitor) -> Fault | None:
         fault = await self._director.call("take_fault", visitor) if self.has_faults else None
@@ -189,7 +192,8 @@ class Layer:
                 message["begin"] = partial(self._begin, message["begin"], scope)
         elif scope["status"] >= 400 and not _is_of_browser(scope):
             told = message.get("body", b"")[:_MOST_TOLD_BYTES].decode(errors="replace")
-            if scope["status"] == UNSUPPORTED.status and _is_for_binance(scope) and "route" not in scope:
+            is_unknown = scope["status"] == UNSUPPORTED.status and "route" not in scope and _HAS_FAULT not in scope
+            if is_unknown and _is_for_binance(scope):
                 self.note_unknown(f"{scope['method']} {scope.get(_HOST, '')}{scope['path']}")
             key = header_of(scope, KEY_HEADER)
             sender = f" by {key}" if key else ""
@@ -198,7 +202,7 @@ class Layer:
 
     def _begin(self, begin: Begin, scope: Scope, socket: Socket) -> Conversation:
         faulty, is_api = FaultySocket(socket), scope["path"] == ws_api.PATH
-        self._sockets[faulty] = {"path": scope["path"]}
+        self._sockets[faulty] = scope["path"]
         setting = Setting(
             self._service,
             may_resume=time.monotonic() > self._resumes_at,
@@ -224,12 +228,16 @@ def _check_served(scope: Scope) -> None:
         return
     if host in DERIVATIVE_HOSTS or path.startswith(_DERIVATIVE_PATHS):
         raise BinanceError(_ONLY_SPOT)
-    if host is not None and not (host in SPOT_HOSTS and f"{path}/".startswith(binance.PATHS)):
+    if host is not None and not (host in SPOT_HOSTS and _is_path_of_binance(path)):
         raise BinanceError(UNSUPPORTED)
 
 
 def _is_for_binance(scope: Scope) -> bool:
-    return _HOST in scope or f"{scope['path']}/".startswith(binance.PATHS)
+    return _HOST in scope or _is_path_of_binance(scope["path"])
+
+
+def _is_path_of_binance(path: str) -> bool:
+    return f"{path}/".startswith(binance.PATHS)
 
 
 def _error(scope: Scope, fault: Fault) -> Exception:

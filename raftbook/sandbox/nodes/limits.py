@@ -39,6 +39,7 @@ class Limit(NamedTuple):
 WEIGHT: Final = Limit("REQUEST_WEIGHT", 1, "MINUTE", 6_000)
 ORDERS: Final = (Limit("ORDERS", 10, "SECOND", 50), Limit("ORDERS", 1, "DAY", 160_000))
 REQUESTS: Final = Limit("RAW_REQUESTS", 5, "MINUTE", 300_000)
+"""Listed, but not enforced: in practice, a program reaches the limits of weight and orders first."""
 CONNECTIONS: Final = Limit("CONNECTIONS", 5, "MINUTE", 300)
 _REFUSALS: Final = Limit("refusals", 1, "MINUTE", REFUSALS_UNTIL_BAN)
 
@@ -117,13 +118,13 @@ class BinanceLimits:
             raise BinanceError(banned(now, self._banned_until))
         if not weight:
             return
-        used, requests = self._add(WEIGHT, weight), self._add(REQUESTS, 1)
-        if self.is_enforced and (used > WEIGHT.most or requests > REQUESTS.most):
+        used = self._add(WEIGHT, weight)
+        if self.is_enforced and used > WEIGHT.most:
             if self._add(_REFUSALS, 1) > REFUSALS_UNTIL_BAN:
                 self._ban_s = min(_LONGEST_BAN_S, max(FIRST_BAN_S, 2 * self._ban_s))
                 self._banned_until = now + self._ban_s
                 raise BinanceError(banned(now, self._banned_until))
-            raise BinanceError(too_much_weight(self._rest_s(REQUESTS if requests > REQUESTS.most else WEIGHT)))
+            raise BinanceError(too_much_weight(self._rest_s(WEIGHT)))
 
     def count_success(self, name: str, /) -> None:
         if name in FREE_IF_DONE:
@@ -173,9 +174,12 @@ class BinanceLimits:
     def in_answer(self, caller: Caller, account: str | None, /) -> list[Json]:
         return ([] if account is None else self.of_account(caller, account)) + self._shown((WEIGHT,))
 
-    def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
+    def weight_headers(self) -> dict[str, str]:
         weight = str(self._count(WEIGHT))
-        headers = {"X-MBX-USED-WEIGHT": weight, "X-MBX-USED-WEIGHT-1M": weight}
+        return {"X-MBX-USED-WEIGHT": weight, "X-MBX-USED-WEIGHT-1M": weight}
+
+    def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
+        headers = self.weight_headers()
         if account is not None:
             for limit, shown in zip(ORDERS, self.of_account(caller, account), strict=True):
                 headers[f"X-MBX-ORDER-COUNT-{limit.number}{limit.unit[0]}"] = str(shown["count"])

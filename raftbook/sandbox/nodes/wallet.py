@@ -6,9 +6,10 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Final
 
-from raftbook.formats.json import Json
+from raftbook.formats.json import Json, decimal_text
 from raftbook.queries.accounts import balances_of
-from raftbook.queries.venue import assets_of
+from raftbook.queries.markets import last_price_of
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.serving.doors.binance.common.calls import END_TIME, FLAG, NUMBER, START_TIME, TEXT, Call, Request, up_to
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
@@ -26,8 +27,8 @@ def _decimal(amount: Number) -> Decimal:
 
 
 def _text(amount: Decimal) -> str:
-    """Rounded down to Binance's eight decimals, and without zeros at the end."""
-    return f"{Decimal(int(amount.scaleb(_DECIMALS))).scaleb(-_DECIMALS).normalize():f}"
+    """Rounded down to Binance's eight decimals."""
+    return decimal_text(int(amount.scaleb(_DECIMALS)), _DECIMALS)
 
 
 def _balances(call: Call) -> dict[str, tuple[Decimal, Decimal]]:
@@ -66,11 +67,11 @@ async def _own_assets(call: Call) -> list[Json]:
 
 def _in_bitcoin(call: Call, asset: str) -> Decimal:
     """The price of one unit by the last trades, through as few markets as possible. 0 if no markets lead there."""
-    rates = []
-    for book in call.reads.state.exchange.books.values():
-        instrument = book.instrument
-        if book.last_price and instrument.base_asset and instrument.quote_asset:
-            price = _decimal(Number(book.last_price, instrument.price_decimals))
+    rates, state = [], call.reads.state
+    for symbol, instrument in instruments_of(state).items():
+        last_price = last_price_of(state, symbol)
+        if last_price and instrument.base_asset and instrument.quote_asset:
+            price = _decimal(Number(last_price, instrument.price_decimals))
             base, quote = instrument.base_asset, instrument.quote_asset
             rates += [(base, quote, price), (quote, base, 1 / price)]
     prices = {_BITCOIN: Decimal(1)}

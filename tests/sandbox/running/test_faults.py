@@ -58,8 +58,36 @@ def test_a_fault_affects_one_order_on_the_websocket_api(sandbox, api, kind, opti
     assert ask(api, "openOrders.status")["result"] == []
     answer = ask(api, "order.place", **ORDER)
     assert (answer["status"], answer.get("error", {}).get("code")) == (status, code)
+    assert "rateLimits" in answer
+    assert ("result" in answer, "retryAfter" in str(answer)) == (code is None, code == -1003)
     assert len(ask(api, "openOrders.status")["result"]) == executed
     assert ask(api, "order.place", **ORDER)["status"] == 200
+
+
+def test_a_fault_with_a_method_lets_other_requests_pass(sandbox, bot, api):
+    named = {"symbol": "BTCUSDT", "orderId": bot.rest().json()["orderId"]}
+    sandbox.fail("lost_answer", path="/order", method="POST", count=3)
+    assert bot.ask("GET", "order", **named).status_code == ask(api, "order.status", **named)["status"] == 200
+    assert sandbox.unused_faults() == ['{"kind": "lost_answer", "path": "/order", "count": 3, "method": "POST"}']
+    assert bot.rest().status_code == ask(api, "order.place", **ORDER)["status"] == 504
+    assert sandbox.unused_faults() == []
+
+
+@pytest.mark.parametrize("name", ["session.status", "userDataStream.subscribe.signature"])
+def test_a_request_without_an_http_form_has_its_name_as_its_path(sandbox, api, name):
+    sandbox.fail("lost_answer")  # It waits for an order.
+    sandbox.fail("unavailable", path=name)
+    assert ask(api, name)["status"] == 503
+    assert ask(api, name)["status"] not in (503, 504)
+
+
+def test_the_answer_of_a_fault_shows_the_weight_and_is_no_unknown_request(sandbox, bot):
+    sandbox.fail("error", code=-1020)
+    assert "X-MBX-USED-WEIGHT-1M" in bot.rest().headers
+    bot.ask("GET", "nothing")
+    assert sandbox.unknown_requests() == {"GET /api/v3/nothing": 1}
+    sandbox.reset()
+    assert sandbox.unknown_requests() == {}
 
 
 def test_a_late_answer_is_overtaken(sandbox, api):
@@ -121,6 +149,11 @@ def test_a_disturbed_stream_misses_what_another_gets(sandbox, bot, kind, options
         ("lost_events", {"seconds": 1}, "seconds: the fault lost_events has none"),
         ("lagging_reads", {"seconds": 1, "count": 1}, "count: the fault lagging_reads has none"),
         ("error", {}, "code: missing"),
+        ("ban", {"method": "post"}, "method: expected one of GET, POST"),
+        ("disconnect", {"method": "GET"}, "method: the fault disconnect has none"),
+        ("ban", {"path": "http://127.0.0.1:8101/api/v3/order"}, "path: expected the end of a path"),
+        ("ban", {"path": "/order?symbol=BTCUSDT"}, "path: expected the end of a path"),
+        ("ban", {"path": "POST /order"}, "path: expected the end of a path"),
         ("error", {"code": 7}, "code: expected one of -1000, "),
         ("delay", {"seconds": 1, "code": -1022}, "code: the fault delay has none"),
     ],
@@ -142,11 +175,11 @@ def test_the_wallet_shows_the_play_money(bot, api, sandbox):
     bot.rest()
     sandbox.client().withdraw("bot", "USDT", 7, reference="out")
     coin = next(one for one in read("v1/capital/config/getall") if one["coin"] == "USDT")
-    assert (coin["free"], coin["locked"]) == ("99493", "500")
+    assert (coin["free"], coin["locked"]) == ("99493.00000000", "500.00000000")
     [owned] = read("v3/asset/getUserAsset", "POST", asset="USDT", needBtcValuation="true")
     assert float(owned["btcValuation"]) == pytest.approx(99_993 / 60_000)
-    assert [one["amount"] for one in read("v1/capital/deposit/hisrec", coin="USDT")] == ["100000"]
-    assert [(one["id"], one["amount"]) for one in read("v1/capital/withdraw/history")] == [("out", "7")]
+    assert [one["amount"] for one in read("v1/capital/deposit/hisrec", coin="USDT")] == ["100000.00000000"]
+    assert [(one["id"], one["amount"]) for one in read("v1/capital/withdraw/history")] == [("out", "7.00000000")]
     assert read("v1/capital/withdraw/history", endTime=1) == read("v1/margin/allPairs") == []
     assert (read("v1/account/status"), read("v1/bnbBurn")["spotBNBBurn"]) == ({"data": "Normal"}, False)
     assert read("v1/account/apiRestrictions")["enableFutures"] is False

@@ -22,3 +22,4 @@ def test_tests_share_one_sandbox_and_one_that_fails_shows_its_orders_and_refusal
     assert "1 failed, 6 passed" in told, told
     assert "bot waits: buy 0.50000 BTCUSDT limit, price 59000.00, open (0.00000 traded)" in told
     assert "NewOrder bot BTCUSDT large: insufficient_funds" in told
+    assert 'the fault {"kind": "unavailable", "count": 100} affected no request' in told

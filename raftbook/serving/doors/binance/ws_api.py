@@ -136,7 +136,7 @@ class ApiSession(MessageSession):
 
     async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> tuple[object, str | None]:
         """Returns the result, and the account if the request is a command."""
-        request, own = REQUESTS_BY_NAME.get(method), _OWN_REQUESTS.get(method)
+        request, own = REQUESTS_BY_NAME.get(method), OWN_REQUESTS.get(method)
         known = request or own
         if known is None:
             raise BinanceError(UNSUPPORTED)
@@ -168,6 +168,14 @@ class ApiSession(MessageSession):
             return (await self._backend.desk.submit(caller, [command], TIMEOUT_S))[0]
         self._submitting.add(cast("asyncio.Task[object]", asyncio.current_task()))
         return await awaited(self._visit.enter, caller, command, TIMEOUT_S)
+
+    def refuse(self, message: Message, error: BinanceError) -> None:
+        """Answers a request with this error, and does not carry it out. A sandbox does so for its faults."""
+        try:
+            shows_limits = shows_limits_in(texts_of(message.params))
+        except BinanceError:
+            shows_limits = None
+        self._requests.refuse(message.id, error, shows_limits)
 
     def _refuse_malformed(self, _: Exception) -> None:
         self._requests.refuse(None, BinanceError(MALFORMED, "method"), None)
@@ -270,7 +278,7 @@ class _OwnRequest(NamedTuple):
     parameter: str = ""
 
 
-_OWN_REQUESTS: Final[Mapping[str, _OwnRequest]] = {
+OWN_REQUESTS: Final[Mapping[str, _OwnRequest]] = {
     "session.logon": _OwnRequest(ApiSession.log_on, Role.READ),
     "session.status": _OwnRequest(ApiSession.status),
     "session.logout": _OwnRequest(ApiSession.log_out),
