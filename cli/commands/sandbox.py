@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import json
+import os
 import shutil
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -13,16 +15,23 @@ from cli.common import options
 from cli.common.access import DEFAULT_URL
 from cli.display.errors import tell
 from cli.display.output import OutputFormat, print_json, wants_table
+from raftbook.errors import RaftbookError
 from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Collection
+
+    from raftbook.sandbox.handle import Sandbox
 
 app = typer.Typer()
 
 _NOT_EXECUTABLE: Final = 126
 _NOT_FOUND: Final = 127
 """The exit codes of a shell."""
+_FIRST_LINE_ERRORS: Final = {
+    errno.ENOEXEC: "it has no #! line",
+    errno.ENOENT: "its #! line names a program that does not exist",
+}
 
 
 class Market(NamedTuple):
@@ -58,10 +67,11 @@ def _limits(default: str) -> Any:
     return options.choice("--limits", ["none", "binance"], explanation, default=default)
 
 
-@app.command()
+@app.command(context_settings={"allow_extra_args": True})
 @options.grouped
 def sandbox(
     *,
+    context: typer.Context,
     market: Market,
     port: int = options.number(
         "--port", "The port of the first node. 0 takes free ones. Default: 8101.", least=0, default=8101
@@ -76,6 +86,10 @@ def sandbox(
     """
     from raftbook.trials.processes.local_cluster import run_until_ended
 
+    if "run" in context.args:
+        context.fail("Options go after `run`, as in `raftbook sandbox run --still -- python bot.py`.")
+    if context.args:
+        context.fail(f"Got unexpected extra arguments ({' '.join(context.args)})")
     run_until_ended(_run(market.asked(port, limits), output))
 
 
@@ -99,21 +113,48 @@ def run(
 
     namespace.check_system()
     if shutil.which(command[0]) is None:
-        tell(f"{command[0]} is no program that can be run; check its name, and PATH")
+        tell(_why_not_found(command[0]))
         raise typer.Exit(_NOT_FOUND)
     with Sandbox(**market.asked(port, limits)._asdict()) as opened, enclosed(opened) as environment:
         for note in opened.notes:
             tell(note)
         tell(f"the sandbox is open, with seed {opened.seed}; its trading page is {opened.url}/")
         try:
-            code = run_command(command, environment)
+            code = run_command(command, environment, tell)
         except OSError as error:
-            tell(f"cannot run {command[0]}: {error.strerror}")
+            reason = _FIRST_LINE_ERRORS.get(error.errno or 0)
+            advice = f"{reason}; {_with_interpreter(command[0])}" if reason else error.strerror
+            tell(f"cannot run {command[0]}: {advice}")
             raise typer.Exit(_NOT_EXECUTABLE) from error
-        if unknown := opened.unknown_requests():
-            rows = [f"{count:6,} times {request}" for request, count in unknown.items()]
-            tell("\n".join(["the sandbox did not know these requests:", *rows]))
+        _summarize(opened)
     raise typer.Exit(code)
+
+
+def _why_not_found(program: str) -> str:
+    if os.path.isfile(program):  # noqa: PTH113 (Path.is_file raises for a name that is too long)
+        reason = "is not in PATH" if os.access(program, os.X_OK) else "is not executable"
+        return f"{program} {reason}; {_with_interpreter(program)}"
+    if " " in program and shutil.which(program.partition(" ")[0]):
+        return f"{program}: command not found; leave out the quotes around the command"
+    return f"{program}: command not found"
+
+
+def _with_interpreter(program: str) -> str:
+    return f"name its interpreter, as in `raftbook sandbox run -- python {program}`"
+
+
+def _summarize(opened: Sandbox) -> None:
+    """Prints the unknown requests and the unused faults. A failure here must not change the exit code."""
+    try:
+        unknown, unused = opened.unknown_requests(), opened.unused_faults()
+    except RaftbookError as error:
+        tell(f"cannot list the unknown requests and unused faults: {error}")
+        return
+    if unknown:
+        rows = [f"{count:6,} times {request}" for request, count in unknown.items()]
+        tell("\n".join(["the sandbox did not know these requests:", *rows]))
+    for fault in unused:
+        tell(f"the fault {fault} affected no request; check its path and method")
 
 
 async def _run(asked: Options, output: OutputFormat | None) -> None:

@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -58,10 +58,11 @@ def _port_of(address: str) -> int:
     return int(address.rpartition(":")[2])
 
 
-def run_command(command: Sequence[str], environment: Mapping[str, str]) -> int:
+def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Callable[[str], None]) -> int:
     """Returns the command's exit code, or 128 plus the signal that ended it. Raises OSError if it cannot start.
 
-    Signals that end programs go to the command alone, so it can still cancel its orders.
+    Signals that end programs go to the command alone, so it can still cancel its orders. `tell` gets a note
+    if processes are left behind.
     """
     own_children = _children()
     namespace.call("prctl", _ADOPT_ORPHANS, 1, 0, 0, 0)
@@ -84,10 +85,13 @@ def run_command(command: Sequence[str], environment: Mapping[str, str]) -> int:
                 process.send_signal(received.si_signo)
         return code if code >= 0 else _BY_SIGNAL - code
     finally:
-        _end_all_but(own_children)
+        killed = _end_all_but(own_children)
         while signal.sigtimedwait(awaited, 0) is not None:
             pass  # These were meant for the command.
         signal.pthread_sigmask(signal.SIG_SETMASK, usual_mask)
+        if killed:
+            what = "1 process" if killed == 1 else f"{killed} processes"
+            tell(f"killed {what} that the command left behind; to let them finish, make the command wait for them")
 
 
 def _children() -> set[int]:
@@ -99,9 +103,11 @@ def _children() -> set[int]:
     return found
 
 
-def _end_all_but(own_children: Collection[int]) -> None:
-    """Kills the processes that the command has left. Their children then become those of this process."""
+def _end_all_but(own_children: Collection[int]) -> int:
+    """Kills the processes that the command has left, and then their children. Returns how many still ran."""
+    killed = 0
     while left := _children().difference(own_children):
         for process_id in left:
             os.kill(process_id, signal.SIGKILL)
-            os.waitpid(process_id, 0)
+            killed += os.waitstatus_to_exitcode(os.waitpid(process_id, 0)[1]) == -signal.SIGKILL
+    return killed

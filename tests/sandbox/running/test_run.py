@@ -63,7 +63,8 @@ def test_a_command_reaches_only_the_sandbox_and_leaves_nothing_behind(tmp_path, 
         "steering": 404,
         "streams": [101, 404],
     }
-    opened, title, *unknown = ended.stderr.splitlines()
+    opened, killed, title, *unknown = ended.stderr.splitlines()
+    assert "that the command left behind" in killed
     assert re.search(r"its trading page is http://127.0.0.1:\d+/$", opened)
     assert title == "raftbook: the sandbox did not know these requests:"
     assert [line.split("times ")[1] for line in unknown] == [
@@ -97,6 +98,46 @@ def test_the_terminal_and_signals_pass_through_once_and_the_sandbox_outlives_the
             process.kill()
             os.close(own)
     assert shown.count(b"got SIGINT") == 1
+
+
+FAULTS = """
+import json, os, sys, urllib.request as web
+url, opener = os.environ["RAFTBOOK_URL"].split(",")[1], web.build_opener(web.ProxyHandler({}))
+opener.open(f"{url}/sandbox/faults", json.dumps({"kind": "lost_answer", "path": "/orders"}).encode())
+opener.open(f"{url}/sandbox/faults", json.dumps({"kind": "kill_leader", "seconds": 600}).encode())
+sys.exit(7)
+"""
+
+
+def test_the_summary_names_an_unused_fault_and_keeps_the_exit_code_while_a_node_is_down(environment):
+    command = [*OWN_NETWORK, *RUN[:-1], "--nodes", "3", "--", sys.executable, "-c", FAULTS]
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert ended.returncode == 7, ended.stderr
+    assert '"path": "/orders", "count": 1} affected no request' in ended.stderr
+
+
+@pytest.mark.parametrize(
+    ("program", "text", "mode", "code", "told"),
+    [
+        ("./bot.py", "", 0o644, 127, "not executable; name its interpreter"),
+        ("./bot.py", "pass", 0o755, 126, "it has no #! line; name its interpreter"),
+        ("./bot.py", "#!/no/python", 0o755, 126, "its #! line names a program that does not exist"),
+        ("sh bot.py", "", 0o644, 127, "leave out the quotes"),
+        ("no-such-bot", "", 0o644, 127, "no-such-bot: command not found"),
+    ],
+)
+def test_a_command_that_cannot_start_is_explained(tmp_path, environment, program, text, mode, code, told):
+    (tmp_path / "bot.py").write_text(f"{text}\n")
+    (tmp_path / "bot.py").chmod(mode)
+    command = [*OWN_NETWORK, *RUN, program]
+    ended = subprocess.run(command, env=environment, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (ended.returncode, told in ended.stderr) == (code, True), ended.stderr
+
+
+def test_options_before_run_are_explained():
+    command = [*RUN[:5], "--still", "run", "--", "true"]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (ended.returncode, "options go after `run`" in ended.stderr) == (2, True), ended.stderr
 
 
 def test_without_namespaces_the_command_is_not_started(tmp_path, environment):
