@@ -20,7 +20,8 @@ def test_the_stop_loss_sells_in_a_crash(raftbook_sandbox):
 
 def test_a_lost_answer_does_not_buy_twice(raftbook_sandbox):
     exchange = raftbook_sandbox.ccxt("bot")
-    raftbook_sandbox.fail("lost_answer", path="/order")  # The order is executed, but the bot gets an error.
+    # The order is executed, but the bot gets an error.
+    raftbook_sandbox.fail("lost_answer", path="/order", method="POST")
 
     buy_with_stop_loss(exchange, 0.1)
 

@@ -2,6 +2,7 @@
 
 import json
 import time
+from contextlib import ExitStack
 
 import httpx
 from websockets.sync.client import connect
@@ -17,6 +18,7 @@ class NaiveBot:
     def __init__(self, url):
         self.url = url
         self.http = httpx.Client(base_url=f"{url}/api/v3/", trust_env=False)
+        self.connections = ExitStack()
         self.stream = None
         self.update_id = 0
         self.bids = {}
@@ -61,9 +63,9 @@ class NaiveBot:
         return None
 
     def subscribe(self):
-        if self.stream is not None:
-            self.stream.close()
-        self.stream = connect(f"{self.url.replace('http', 'ws')}/ws/{SYMBOL.lower()}@depth@100ms", proxy=None)
+        self.connections.close()
+        address = f"{self.url.replace('http', 'ws')}/ws/{SYMBOL.lower()}@depth@100ms"
+        self.stream = self.connections.enter_context(connect(address, proxy=None))
         book = self.ask("GET", "depth", limit=1000)
         self.update_id, self.bids = book["lastUpdateId"], dict(book["bids"])
 
@@ -82,8 +84,7 @@ class NaiveBot:
 
     def close(self):
         self.http.close()
-        if self.stream is not None:
-            self.stream.close()
+        self.connections.close()
 
 
 class CarefulBot(NaiveBot):
