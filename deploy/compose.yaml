@@ -64,7 +64,7 @@ services:
   follow:                           # Copies the history into PostgreSQL: docker compose --profile database up --detach
     <<: *node
     profiles: [database]
-    command: [history, follow, "postgresql://raftbook@database/raftbook", --metrics, "0.0.0.0:9101"]
+    command: [history, follow, "postgresql://raftbook@database/raftbook"]
     environment:
       RAFTBOOK_URL: "https://n1:8101,https://n2:8101,https://n3:8101"
       RAFTBOOK_CA_FILE: /run/secrets/ca

@@ -1,4 +1,4 @@
-"""The copy in a database. Rows and the position are written in one transaction, and only after the same position."""
+"""The copy in a database. One transaction writes rows and position, if the stored position has not changed."""
 
 # ruff: noqa: S608 (the names in its SQL are those of TABLES)
 from __future__ import annotations
@@ -50,23 +50,27 @@ class Database:
                 raise DatabaseError(f"{name} lacks {what}; restore it, or {_ELSEWHERE}")
         return Position(*driver.execute(f"SELECT {_quoted(Position._fields)} FROM {POSITION}")[0])
 
-    def create(self, position: Position) -> None:
-        """Makes the tables, unless another follower has just done so."""
+    def create(self, position: Position) -> Position:
+        """Makes the tables, unless another follower has just done so. Returns the stored position."""
         driver = self._driver
         with driver.transaction():
             driver.begin_creation()
-            if self._position() is not None:
-                return
+            if (stored := self._position()) is not None:
+                return stored
             for name, table in TABLES.items():
                 columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in table.columns.items())
                 driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
                 for index in map(str.split, table.indexes):
                     driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
-        driver.settle_in()
+        return position
+
+    def settle_in(self) -> None:
+        """Call this once the tables are known to be ours."""
+        self._driver.settle_in()
 
     def balances(self, holdings: Iterable[Holding]) -> dict[Holding, Decimal | None]:
-        """Those that the copy has. They are newer than the follower's position if another follower has gone on."""
+        """Returns the stored balances. They are newer than the follower's position if another follower has gone on."""
         sql = f"SELECT balance FROM {BALANCES} WHERE account = ? AND asset = ?"
         with self._driver.transaction():
             return {

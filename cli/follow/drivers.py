@@ -126,10 +126,16 @@ class Postgres:
             settings = None
         # With a raw @ or / in a password, libpq takes a part of it for the host or the database, and would print it.
         address = url.partition("://")[2]
-        if settings is None or address.count("@") > 1 or "@" in address.partition("/")[2].partition("?")[0]:
+        if (
+            settings is None
+            or address.count("@") > 1
+            or "@" in address.partition("/")[2].partition("?")[0]
+            or "?" in str(settings.get("user", ""))
+            or str(settings.get("port", "")).strip("0123456789,")
+        ):
             raise WrongUsageError(
-                "TARGET is no valid URL; expected postgresql://USER@HOST/DATABASE. Put the password into PGPASSWORD or "
-                "~/.pgpass, or write its special characters as %XX"
+                "TARGET is not a valid URL; expected postgresql://USER@HOST/DATABASE. Put the password into PGPASSWORD "
+                "or ~/.pgpass, or write its special characters as %XX"
             )
         if schema is not None and not 0 < len(schema.encode()) <= _MOST_NAME_BYTES:
             raise WrongUsageError(f"--schema: a name has 1 to {_MOST_NAME_BYTES} bytes")

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Any, Final, cast
+from typing import Final, cast
 
 from cli.display.errors import tell
 from cli.display.tables import Json
@@ -56,7 +56,9 @@ class Follower:
                 return await self._follow()
             except RaftbookError as error:
                 if is_wrong_cluster(error):
-                    raise WrongHistoryError(f"the cluster is another one now, or was restored. {_ANEW}") from error
+                    raise WrongHistoryError(f"the nodes belong to another or a restored cluster. {_ANEW}") from error
+                if isinstance(error, ProblemError) and error.code == "other_history":
+                    raise self._restored() from error
                 if self._failing_since is None:
                     self._failing_since, told = time.monotonic(), ""
                 is_hopeless = self._is_once and time.monotonic() - self._failing_since > PATIENCE_S
@@ -73,12 +75,10 @@ class Follower:
         while not self._is_once or position.log_index <= self._committed_index:
             answer = await self._next(position)
             stretch = cast("Json", answer.document)
+            await self._learn_balances(answer, position)
+            rows, after = rows_of(stretch, position._replace(cluster=_origin_of(answer)[0]), self._balances)
             if "resumes_at" in stretch:
-                after = position._replace(log_index=stretch["resumes_at"], passed=0, has_gaps=True)
-                rows = {GAPS: [[position.log_index, after.log_index - 1]]}
-            else:
-                await self._learn_balances(holdings_in(stretch), position)
-                rows, after = rows_of(stretch, position, self._balances)
+                rows, after = {GAPS: [[position.log_index, after.log_index - 1]]}, after._replace(has_gaps=True)
             if after != position and not self._database.write(position, after, rows):
                 await asyncio.sleep(RETRY_S)  # Another follower has written first. It may go on for a while.
                 self._balances.clear()
@@ -101,29 +101,30 @@ class Follower:
 
     async def _begin(self) -> Position:
         """Checks that the copy and the cluster belong together. Makes the tables if there are none."""
-        first = Position(VERSION, *_origin_of(answer := await self._ask_first()))
         position = self._database.position()
+        answer = await self._ask_first()
         if position is None:
+            first = Position(VERSION, *_origin_of(answer))
             if _resumes_at(answer):
                 await self._next(first)  # Without the beginning of the history, no table is made.
-            self._database.create(first)
-            position = self._database.position()
-            assert position is not None
+            position = self._database.create(first)
         self._check_origin(position, answer)
+        self._database.settle_in()
         # The position is read first, since another follower may go on meanwhile.
-        committed_index = (
-            await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
-        ).log_index
-        if committed_index < position.log_index - 1 or not await self._has_last_trade(position):
-            raise WrongHistoryError(
-                f"{self._database.name} has rows that the cluster does not have, so that was restored. {_ANEW}"
-            )
-        self._committed_index = self._committed_index or committed_index
+        committed = await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
+        if committed.log_index < position.log_index - 1:
+            raise self._restored()
+        self._committed_index = self._committed_index or committed.log_index
         return position
+
+    def _restored(self) -> WrongHistoryError:
+        return WrongHistoryError(
+            f"{self._database.name} has rows that the cluster does not have. The cluster was probably restored. {_ANEW}"
+        )
 
     async def _ask_first(self) -> Answer:
         try:
-            return await self._client.get("/v1/history/rows", {"cursor": "1-0"}, wait_s=_WAIT_S)
+            return await self._client.get("/v1/history/rows", {}, wait_s=_WAIT_S)
         except ProblemError as problem:
             if problem.code != "no_such_endpoint":
                 raise
@@ -146,21 +147,9 @@ class Follower:
                 "for the same accounts, or name another database"
             )
 
-    async def _has_last_trade(self, position: Position) -> bool:
-        """A cluster that runs from old copies of its folders keeps its id. True also if the trade is too old."""
-        if not position.last_trade_id:
-            return True
-        moment = {"from_time": position.last_trade_ns, "to_time": position.last_trade_ns + 1}
-        async for page in self._client.history("trades", **cast("Any", moment)):
-            if (page.complete_from or 0) > position.last_trade_index:
-                return True
-            if any(trade["trade_id"] == position.last_trade_id for trade in page):
-                return True
-        return False
-
     async def _next(self, position: Position) -> Answer:
         """The next stretch, from a node that has it. If none has, the answer of the node that resumes first."""
-        parameters = {"cursor": f"{position.log_index}-{position.passed}"}
+        parameters = {"cursor": position.cursor}
         answers = [await self._client.get("/v1/history/rows", parameters, wait_s=_WAIT_S)]
         if _resumes_at(answers[0]):
             failure = None
@@ -168,7 +157,10 @@ class Follower:
                 try:
                     answers.append(await self._client.at(url).get("/v1/history/rows", parameters, wait_s=_WAIT_S))
                 except RaftbookError as error:
-                    failure = NotReadyError(f"no node that answers has log index {position.log_index:,}, and {error}")
+                    failure = NotReadyError(
+                        f"no node that answers has log index {position.log_index:,}, and {error}. Start that node, or "
+                        "remove it from the cluster and from --url"
+                    )
             if failure is not None and all(map(_resumes_at, answers)):
                 raise failure
         answer = min(answers, key=_resumes_at)
@@ -180,7 +172,8 @@ class Follower:
             )
         return answer
 
-    async def _learn_balances(self, first_lines: dict[Holding, Json], position: Position) -> None:
+    async def _learn_balances(self, answer: Answer, position: Position) -> None:
+        first_lines = holdings_in(cast("Json", answer.document))
         if len(self._balances) > _MOST_BALANCES:
             self._balances.clear()
         if not (new := [holding for holding in first_lines if holding not in self._balances]):
@@ -188,12 +181,14 @@ class Follower:
         self._balances |= self._database.balances(new)
         for holding in new:
             if holding not in self._balances:
-                self._balances[holding] = await self._before(first_lines[holding]) if position.has_gaps else Decimal(0)
+                line = first_lines[holding]
+                self._balances[holding] = await self._before(line, answer.url) if position.has_gaps else Decimal(0)
 
-    async def _before(self, line: Json) -> Decimal | None:
+    async def _before(self, line: Json, url: str) -> Decimal | None:
         """The balance before the first line after a gap. A node counts it back from today's balance, if it can."""
         names = {"account": line["account"], "asset": line["asset"], "sort": "oldest", "limit": "1"}
-        answer = await self._client.get("/v1/ledger", {**names, "cursor": f"{line['log_index']}-0"}, wait_s=_WAIT_S)
+        parameters = {**names, "cursor": f"{line['log_index']}-0"}
+        answer = await self._client.at(url).get("/v1/ledger", parameters, wait_s=_WAIT_S)
         for known in cast("list[Json]", answer.document):
             if known["balance"] is not None and known["log_index"] == line["log_index"]:
                 return EXACT.subtract(Decimal(known["balance"]), Decimal(known["amount"]))

@@ -26,7 +26,7 @@ class Lag:
         self._told_at = time.monotonic()
         self._was_behind = True
         self._registry = registry = CollectorRegistry()
-        lag = Gauge("raftbook_follower_lag_seconds", "The age of the newest moment that is copied.", registry=registry)
+        lag = Gauge("raftbook_follower_lag_seconds", "How far the copy is behind the cluster.", registry=registry)
         lag.set_function(lambda: time.monotonic() - self._complete_at)
         self._index = Gauge("raftbook_follower_log_index", "The copy has the log up to here.", registry=registry)
 

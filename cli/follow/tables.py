@@ -38,23 +38,19 @@ class Table(NamedTuple):
 
 
 class Position(NamedTuple):
-    """The one row of POSITION. The copy has all entries before `log_index`, and `passed` items of that one.
+    """The one row of POSITION. The copy has all entries before `log_index`. The `cursor` asks for the next rows.
 
-    `accounts` are those of the key, or `*`. The next three are the highest `id` of each table. The latest trade
-    shows whether the cluster still has the same history.
+    `accounts` are those of the key, or `*`. The last three numbers are the highest `id` of each table.
     """
 
     version: int
     cluster: str
     accounts: str
     log_index: int = 1
-    passed: int = 0
+    cursor: str = "1-0-0-0"
     transfers_id: int = 0
     settlements_id: int = 0
     ledger_id: int = 0
-    last_trade_id: int = 0
-    last_trade_ns: int = 0
-    last_trade_index: int = 0
     has_gaps: bool = False
 
 
@@ -114,6 +110,7 @@ def rows_of(
 
     `balances` has those of `holdings_in` before the stretch, and afterwards those after it. None is not known.
     """
+    position = position._replace(cursor=stretch["cursor"], log_index=int(stretch["cursor"].partition("-")[0]))
     changed: dict[Holding, str | None] = {}
     for line in stretch["ledger"]:
         holding = line["account"], line["asset"]
@@ -125,10 +122,4 @@ def rows_of(
         rows[what] = [[number, *row] for number, row in enumerate(rows[what], values[f"{what}_id"] + 1)]
         values[f"{what}_id"] += len(rows[what])
     rows[BALANCES] = [[*holding, balance] for holding, balance in changed.items()]
-    log_index, passed = map(int, stretch["cursor"].split("-"))
-    position = Position(**values)._replace(log_index=log_index, passed=passed)
-    for trade in stretch["trades"][-1:]:
-        position = position._replace(
-            last_trade_id=trade["trade_id"], last_trade_ns=trade["timestamp"], last_trade_index=trade["log_index"]
-        )
-    return rows, position
+    return rows, Position(**values)

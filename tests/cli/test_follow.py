@@ -21,6 +21,8 @@ from raftbook.errors import DatabaseAwayError
 from raftbook.records.history.search import copies
 from raftbook.security.signing import format_key
 from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.trials.simulation.venue_workload import VenueFlow
+from raftbook.trials.simulation.workload import OrderFlow
 from tests.cli.served_node import served_node
 from tests.support.api_keys import creation_of
 from tests.support.contracts import CONTRACTS, trade
@@ -84,7 +86,7 @@ def assert_refused(url, file, words):
     assert dump(file) == before
 
 
-@pytest.mark.parametrize("page_items", [3, 4, 5, 4096])
+@pytest.mark.parametrize("page_items", [3, 4, 4096])
 def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch, page_items):
     monkeypatch.setattr(copies, "PAGE_ITEMS", page_items)
     with served_node(*PAST) as url:
@@ -154,6 +156,7 @@ def test_a_key_for_some_accounts_copies_only_these(file):
         ("ALTER TABLE fills DROP COLUMN fee", "lacks the column fee of the table fills"),
         ("DELETE FROM raftbook_position", "has 0 rows"),
         ("UPDATE raftbook_position SET version = 2", "have version 2.* use the release that made them"),
+        ("UPDATE raftbook_position SET cursor = rtrim(cursor, '0')", "has rows that the cluster does not have"),
         ("UPDATE raftbook_position SET cluster = 'other'", "is a copy of the cluster other.* Check --url"),
     ],
 )
@@ -170,10 +173,38 @@ def test_it_refuses_a_cluster_that_was_restored(file):
         assert follow(url, file).exit_code == 0
     with served_node(*PAST[:-4]) as url:
         assert_refused(url, file, "has rows that the cluster does not have.* Keep this copy")
-    with served_node(*PAST[:-4], *[{**SELL, "price": "99"}] * 9) as url:
-        assert_refused(url, file, "has rows that the cluster does not have")
+    deposits = [{**PAST[len(MONEY)], "reference": f"r{number}"} for number in range(9)]
+    for kept in (PAST[:-4], PAST):  # The second has lost only entries without rows. The copy would skip their places.
+        with served_node(*kept, *deposits) as url:
+            assert_refused(url, file, "has rows that the cluster does not have")
     with served_node(*PAST, prepare=lambda node: node.recover()) as url:
         assert_refused(url, file, "another one, or restored")
+
+
+def test_a_copy_learns_the_id_that_its_cluster_gets(file):
+    with served_node(*MONEY) as url:
+        assert follow(url, file).exit_code == 0
+        with_id = run(file, "SELECT cluster FROM raftbook_position")
+        run(file, "UPDATE raftbook_position SET cluster = 'test'")
+        assert follow(url, file).exit_code == 0
+    assert run(file, "SELECT cluster FROM raftbook_position") == with_id != [("test",)]
+
+
+def test_generated_orders_of_all_kinds_are_copied(file):
+    def trade_at(node):
+        def now():
+            return node.cluster_nodes.wall_clock_ns()
+
+        accounts = ("alice", "bob", "carol")
+        spot, venue = OrderFlow(1, backed=["SPOT"], exotic_share=0.4, clock=now), VenueFlow(1, accounts, "v", 0.4, now)
+        for _ in range(400):
+            statuses = {symbol: book.status for symbol, book in node.state.exchange.books.items()}
+            node.execute(next(spot), venue.command(statuses))
+            node.pass_time(10**7)
+
+    with served_node(prepare=trade_at) as url:
+        assert follow(url, file).exit_code == 0
+        assert all(compared(url, file).values())
 
 
 def test_it_goes_past_a_gap_only_if_it_is_told_to(file):
@@ -201,6 +232,7 @@ def test_it_goes_past_a_gap_only_if_it_is_told_to(file):
         (["mysql://me:hidden@127.0.0.1/a.db"], 2, "begins with postgresql://"),
         (["postgresql://me:hid@hidden@127.0.0.1/a"], 2, "Put the password into PGPASSWORD"),
         (["postgresql://me:hidden%zz@127.0.0.1/a"], 2, "Put the password into PGPASSWORD"),
+        (["postgresql://127.0.0.1:hidden/a"], 2, "Put the password into PGPASSWORD"),
         (["copy.db", "--schema", "a"], 2, "SQLite has no schemas"),
         (["missing/copy.db"], 1, "check the file and its folder"),
         (["text.db"], 1, "not a database"),

@@ -92,6 +92,10 @@ def test_exports_add_up_to_the_balance_also_for_the_fee_account(url, tmp_path):
     with connect(url) as client:
         assert {report["status"] for report in client.submit_many(commands)} == {"accepted"}
         balances = {one["account"]: one["balance"] for one in client.balances(asset="USD")}
+        assert Decimal(client.account_value("venue", "USD")["value"]) == Decimal("0.75")
+        assert client.attention() == []
+        client.submit({"op": "set_status", "symbol": "SPOT", "status": "halted"})
+        assert [need["symbol"] for need in client.attention()] == ["SPOT"]
         assert client.ledger(account="venue", limit=1)[0]["balance"] == balances["venue"] == "0.75"
     for account in ("alice", "venue"):
         assert export("ledger", account, "--asset", "USD")[-1]["balance"] == balances[account]

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
+from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
@@ -145,10 +146,11 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
     """All that `accounts` took part in, in the next items up to log index `up_to`. The cursor counts all items.
 
-    The instruments and assets are those at `up_to`.
+    `last` is that of the stretch before. The instruments and assets are those at `up_to`.
     """
 
     cursor: Cursor
+    last: Place
     up_to: int
     accounts: tuple[str, ...] | None
     instruments: dict[str, Instrument]
@@ -214,9 +216,13 @@ class Stretch(Struct, frozen=True, array_like=True):
 
     If there are more items, `timestamp` is that of its last one. If the history lacks the beginning of the stretch, it
     is empty, and `resumes_at` is the next log index that the history has.
+
+    `last` is the latest entry with items before the cursor. It has the time 0 at the start and after a gap. It is None
+    if the question's `last` is not true of this history.
     """
 
     cursor: Cursor
+    last: Place | None
     found: dict[str, list[FoundItem]] = {}
     lines: list[Line] = []
     timestamp: int | None = None

@@ -11,7 +11,7 @@ from typing import Final
 from isal.isal_zlib import crc32
 
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import place_of
+from raftbook.records.history.items import Place, place_of
 from raftbook.records.history.questions import Checksum, Find, FindChecksum, FindItems, Items
 from raftbook.records.history.search.blocks import Steps, block_range
 from raftbook.records.history.store import Reader, compress, decompress, inflate, read_fresh
@@ -35,6 +35,11 @@ def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
 
 def _index_of(item: bytes) -> int:
     return place_of(item).log_index
+
+
+def first_place_after(reader: Reader, after: int) -> Place | None:
+    """Of the first item after this log index."""
+    return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
 
 
 def page_of_items(reader: Reader, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.records.history.items import place_of
+from raftbook.records.history.items import Place, place_of
 from raftbook.records.history.ledger import lines_in
 from raftbook.records.history.questions import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.blocks import Steps
-from raftbook.records.history.search.copies import page_of_items
+from raftbook.records.history.search.copies import first_place_after, page_of_items
 from raftbook.records.history.search.filters import FILTERS
 from raftbook.records.history.search.orders import with_acceptances
 from raftbook.records.history.store import Reader
@@ -23,12 +23,14 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     (first, passed), accounts = question.cursor, question.accounts
     part = reader.extent.next_part(first - 1)
     if part.after >= first:
-        return Stretch(question.cursor, resumes_at=part.after + 1)
+        return Stretch((part.after + 1, 0), Place(part.after, 0), resumes_at=part.after + 1)
+    if not _has_same_past(reader, question, part.after):
+        return Stretch(question.cursor, None)
     up_to = max(first - 1, min(part.up_to, question.up_to))
     through, items = yield from page_of_items(reader, first - 1, up_to, passed)
     cursor = through + 1, 0
     if through < up_to:
-        # The page is full. A fill tells whether its order ended, so a trade must not be the last item or two.
+        # The page is full. A trade stays together with the orders that it filled, which are the next two items at most.
         trades = [place for place in range(-_ENDS_OF_A_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]
@@ -45,7 +47,17 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     lines = lines_in(
         items, question.instruments, question.assets, lambda change: accounts is None or change.account in accounts
     )
-    is_last = cursor[0] > question.up_to
-    return Stretch(
-        max(cursor, question.cursor), found, lines, None if is_last or not items else place_of(items[-1]).timestamp
-    )
+    if not items:
+        return Stretch(max(cursor, question.cursor), question.last)
+    last = place_of(items[-1])
+    until = None if cursor[0] > question.up_to else last.timestamp
+    return Stretch(cursor, first_place_after(reader, last.log_index - 1), found, lines, until)
+
+
+def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:
+    """Nodes that start from old copies of their folders keep the cluster's id, but write other entries."""
+    last = question.last
+    if last.timestamp and last.log_index > known_after and first_place_after(reader, last.log_index - 1) != last:
+        return False
+    following = first_place_after(reader, max(last.log_index, known_after))
+    return following is None or following.log_index >= question.cursor[0]

@@ -179,6 +179,7 @@ class HistoryRows(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `accounts` are those of the key, unless it is for all. If the node has more, `timestamp` is the time of the last
     row. If the node lacks the stretch, it is empty, and `resumes_at` is the next log index that the node has.
+    Its `cursor` then leads past the gap.
     """
 
     cursor: str

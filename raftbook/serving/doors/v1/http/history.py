@@ -9,6 +9,7 @@ from typing import Any, Final, Literal
 from msgspec import Raw, structs
 from starlette.requests import Request
 
+from raftbook.errors import ProblemError
 from raftbook.formats.json import Json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
@@ -17,7 +18,7 @@ from raftbook.queries.accounts import balances_of
 from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import ended_order_of
+from raftbook.records.history.items import Place, ended_order_of
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.records.history.money.movements import fee_of
 from raftbook.records.history.questions import (
@@ -40,6 +41,7 @@ from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
 from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.doors.v1.http.problem_codes import OTHER_HISTORY
 from raftbook.serving.doors.v1.reading.query import (
     ACCOUNT,
     ASSET,
@@ -69,7 +71,11 @@ CURSOR: Final = Parameter(
     {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
     f"The {CURSOR_HEADER} of the page before.",
 )
-_ROWS_CURSOR: Final = CURSOR._replace(description="The `cursor` of the last answer. Without it, the log begins.")
+_ROWS_CURSOR: Final = Parameter(
+    "cursor",
+    {"type": "string", "pattern": r"^([0-9]{1,18}-){3}[0-9]{1,19}$", "examples": ["1042-0-1040-1750000000000000000"]},
+    "The `cursor` of the last answer. Leave it out to start at the beginning of the log.",
+)
 FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
 TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
 PAGE: Final = (
@@ -225,23 +231,27 @@ class HistoryHandlers(Handlers):
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
         return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
 
-    @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), tag=_TAG)
+    @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), problems=OTHER_HISTORY, tag=_TAG)
     async def list_rows(self, request: Request, query: Query) -> HttpAnswer:
         """All rows of the next stretch of the log, for programs that keep a copy, such as `raftbook history follow`.
 
         A stretch has at most 4,096 trades, ended orders, transfers and settlements together. A trade is in the same
         stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
+        A node refuses the cursor of a history that is not its own, such as that of a cluster before a restore.
         """
         caller, reads = caller_of(request.scope), self._reads
         accounts = caller.accounts_for(None)
-        first, passed = map(int, (query["cursor"] or "1-0").split("-"))
+        first, passed, *last = map(int, (query["cursor"] or "1-0-0-0").split("-"))
         if first == 0:
             malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
         log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
         question = FindStretch(
-            (first, passed), log_index, accounts, instruments_of(reads.state), assets_of(reads.state)
+            (first, passed), Place(*last), log_index, accounts, instruments_of(reads.state), assets_of(reads.state)
         )
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
+        if stretch.last is None:
+            detail = "the rows before this cursor are not those of this cluster; begin again without a cursor"
+            raise ProblemError(409, "other_history", detail)
         writers: dict[str, Callable[[FoundItem], object]] = {
             "trades": lambda answer: trade_document(self._with_fee_assets(answer.item), reads, caller),
             "fills": partial(fill_document, reads=reads),
@@ -251,7 +261,7 @@ class HistoryHandlers(Handlers):
         }
         given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}
         document: Json = {
-            "cursor": "-".join(map(str, stretch.cursor)),
+            "cursor": "-".join(map(str, (*stretch.cursor, *stretch.last))),
             **{name: value for name, value in given.items() if value is not None},
             **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
             "ledger": Items(stretch.lines, _ledger_line),
