@@ -3,14 +3,12 @@
 # ruff: noqa: S608 (the names in its SQL are those of TABLES)
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
 
 from cli.follow.drivers import Driver
 from cli.follow.tables import BALANCES, GAPS, POSITION, TABLES, VERSION, Holding, Position, Row
 from raftbook.errors import DatabaseError
-
-_ELSEWHERE = "name another database or file, or give --schema"
 
 
 def _quoted(columns: Iterable[str]) -> str:
@@ -22,7 +20,7 @@ class Database:
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self.name = driver.name
+        self.name, self.elsewhere = driver.name, driver.elsewhere
 
     def position(self) -> Position | None:
         """None if there is no copy yet. Raises DatabaseError if the tables are not those of a copy."""
@@ -35,10 +33,14 @@ class Database:
         if not found:
             return None
         if "version" not in found.get(POSITION, ()):
-            raise DatabaseError(f"{name} has a table {next(iter(found))} that raftbook did not make; {_ELSEWHERE}")
+            raise DatabaseError(
+                f"{name} has a table {next(iter(found))} that raftbook did not make; {driver.elsewhere}"
+            )
         versions = [version for (version,) in driver.execute(f"SELECT version FROM {POSITION}")]
         if len(versions) != 1:
-            raise DatabaseError(f"{POSITION} in {name} has {len(versions)} rows, not one; restore it, or {_ELSEWHERE}")
+            raise DatabaseError(
+                f"{POSITION} in {name} has {len(versions)} rows, not one; restore it, or {driver.elsewhere}"
+            )
         if versions != [VERSION]:
             raise DatabaseError(
                 f"the tables in {name} have version {versions[0]}, and this release writes version {VERSION}; "
@@ -47,7 +49,7 @@ class Database:
         for table, wanted in TABLES.items():
             if lacking := [column for column in wanted.columns if column not in found.get(table, ())]:
                 what = f"the column {lacking[0]} of the table {table}" if table in found else f"the table {table}"
-                raise DatabaseError(f"{name} lacks {what}; restore it, or {_ELSEWHERE}")
+                raise DatabaseError(f"{name} lacks {what}; restore it, or {driver.elsewhere}")
         return Position(*driver.execute(f"SELECT {_quoted(Position._fields)} FROM {POSITION}")[0])
 
     def create(self, position: Position) -> Position:
@@ -69,15 +71,24 @@ class Database:
         """Call this once the tables are known to be ours."""
         self._driver.settle_in()
 
-    def balances(self, holdings: Iterable[Holding]) -> dict[Holding, Decimal | None]:
+    def balances(self, holdings: Collection[Holding]) -> dict[Holding, Decimal | None]:
         """Returns the stored balances. They are newer than the follower's position if another follower has gone on."""
         sql = f"SELECT balance FROM {BALANCES} WHERE account = ? AND asset = ?"
-        with self._driver.transaction():
-            return {
+        driver = self._driver
+        with driver.transaction():
+            found = {
                 holding: None if balance is None else Decimal(balance)
                 for holding in holdings
-                for (balance,) in self._driver.execute(sql, holding)
+                for (balance,) in driver.execute(sql, holding)
             }
+            if len(found) < len(holdings) and driver.execute(
+                f"SELECT 1 FROM {POSITION} WHERE balance_count <> (SELECT count(*) FROM {BALANCES})"
+            ):
+                raise DatabaseError(
+                    f"somebody has deleted or added rows of {BALANCES} in {self.name}, so new balances would be wrong; "
+                    f"restore the table, or {driver.elsewhere}"
+                )
+        return found
 
     def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]]) -> bool:
         """Returns False, and writes nothing, if the copy is not at `before` any more."""

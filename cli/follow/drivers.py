@@ -15,6 +15,15 @@ from raftbook.errors import DatabaseAwayError, DatabaseError
 
 _LOCK_S: Final = 30
 _MOST_NAME_BYTES: Final = 63
+_SEE_LOG: Final = "the log of the server may say more"
+_CHECK_RIGHTS: Final = "the user needs the right CREATE on the database, or a schema of its own"
+_ADVICE: Final = {
+    "": "check TARGET, that the server runs, and the password in PGPASSWORD or ~/.pgpass",
+    "23": "remove the rows or constraints that others have added, and let their columns allow null",
+    "42": _CHECK_RIGHTS,
+    "3F": _CHECK_RIGHTS,
+}
+"""By the class of the SQLSTATE. A failed connection has none."""
 _CREATION_LOCK: Final = int.from_bytes(b"raftbook")
 
 
@@ -22,6 +31,8 @@ class Driver(Protocol):
     """SQL has `?` for its parameters. `name` is what messages call the database; it has no password."""
 
     name: str
+    elsewhere: str
+    """Tells a user how to get a new copy."""
 
     @property
     def types(self) -> Mapping[Kind, str]: ...
@@ -57,6 +68,7 @@ def driver_for(target: str, schema: str | None) -> Driver:
 
 
 class Sqlite:
+    elsewhere = "name another file"
     types: Mapping[Kind, str] = {
         "integer": "INTEGER",
         "flag": "INTEGER",
@@ -107,6 +119,7 @@ class Sqlite:
 
 
 class Postgres:
+    elsewhere = "give another --schema"
     types: Mapping[Kind, str] = {
         "integer": "bigint",
         "flag": "boolean",
@@ -167,11 +180,11 @@ class Postgres:
         except self._psycopg.Error as error:
             lost = self._connection is None or self._connection.closed
             self.close()
-            told = f"PostgreSQL: {' '.join(str(error).split())}"
+            told = f"PostgreSQL: {error.diag.message_primary or ' '.join(str(error).split())}"
             is_read_only = isinstance(error, self._psycopg.errors.ReadOnlySqlTransaction)
             if self._has_connected and (lost or is_read_only or isinstance(error, self._psycopg.OperationalError)):
                 raise DatabaseAwayError(told) from None
-            raise DatabaseError(f"{told}; check TARGET, and the rights of its user") from None
+            raise DatabaseError(f"{told}; {_ADVICE.get((error.sqlstate or '')[:2], _SEE_LOG)}") from None
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         cursor = self._connection.execute(sql.replace("?", "%s"), parameters or None)

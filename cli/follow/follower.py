@@ -25,7 +25,6 @@ PATIENCE_S: Final = 60.0
 """With `--once`, the follower gives up after failures for so long."""
 _WAIT_S: Final = 5.0
 _MOST_BALANCES: Final = 200_000
-_ANEW: Final = "Keep this copy, and make a new one: name another database or file, or give --schema"
 
 
 class Follower:
@@ -43,6 +42,7 @@ class Follower:
     ) -> None:
         self._client, self._database, self._lag, self._on_trades = client, database, lag, on_trades
         self._is_once, self._accepts_gaps = is_once, accepts_gaps
+        self._anew = f"Keep this copy, and make a new one: {database.elsewhere}"
         self._committed_index: int | None = None
         """What the cluster had at the start."""
         self._balances: dict[Holding, Decimal | None] = {}
@@ -56,7 +56,9 @@ class Follower:
                 return await self._follow()
             except RaftbookError as error:
                 if is_wrong_cluster(error):
-                    raise WrongHistoryError(f"the nodes belong to another or a restored cluster. {_ANEW}") from error
+                    raise WrongHistoryError(
+                        f"the nodes belong to another or a restored cluster. {self._anew}"
+                    ) from error
                 if isinstance(error, ProblemError) and error.code == "other_history":
                     raise self._restored() from error
                 if self._failing_since is None:
@@ -75,10 +77,12 @@ class Follower:
         while not self._is_once or position.log_index <= self._committed_index:
             answer = await self._next(position)
             stretch = cast("Json", answer.document)
-            await self._learn_balances(answer, position)
-            rows, after = rows_of(stretch, position._replace(cluster=_origin_of(answer)[0]), self._balances)
+            balance_count = position.balance_count + await self._learn_balances(answer, position)
+            rows, after = rows_of(stretch, position, self._balances)
+            after = after._replace(cluster=_origin_of(answer)[0], balance_count=balance_count)
             if "resumes_at" in stretch:
-                rows, after = {GAPS: [[position.log_index, after.log_index - 1]]}, after._replace(has_gaps=True)
+                rows = {GAPS: [[position.log_index, after.log_index - 1]]}
+                after = after._replace(has_gaps=True, balance_count=0)
             if after != position and not self._database.write(position, after, rows):
                 await asyncio.sleep(RETRY_S)  # Another follower has written first. It may go on for a while.
                 self._balances.clear()
@@ -114,12 +118,15 @@ class Follower:
         committed = await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
         if committed.log_index < position.log_index - 1:
             raise self._restored()
+        if self._committed_index is None and position.accounts != "*":
+            tell(f"this key copies only the rows of these accounts: {position.accounts}")
         self._committed_index = self._committed_index or committed.log_index
         return position
 
     def _restored(self) -> WrongHistoryError:
         return WrongHistoryError(
-            f"{self._database.name} has rows that the cluster does not have. The cluster was probably restored. {_ANEW}"
+            f"{self._database.name} has rows that the cluster does not have. The cluster was probably restored. "
+            f"{self._anew}"
         )
 
     async def _ask_first(self) -> Answer:
@@ -139,12 +146,12 @@ class Follower:
         if position.cluster not in (cluster, answer.headers[CLUSTER_HEADER]):
             raise WrongHistoryError(
                 f"{name} is a copy of the cluster {position.cluster}, and this one is {cluster}: another one, or "
-                f"restored. Check --url. If the cluster was restored: {_ANEW[0].lower()}{_ANEW[1:]}"
+                f"restored. Check --url. For a new copy, {self._database.elsewhere}"
             )
         if position.accounts != accounts:
             raise WrongHistoryError(
                 f"{name} has the rows of the accounts {position.accounts}, and this key is for {accounts}; use a key "
-                "for the same accounts, or name another database"
+                f"for the same accounts, or {self._database.elsewhere}"
             )
 
     async def _next(self, position: Position) -> Answer:
@@ -172,17 +179,17 @@ class Follower:
             )
         return answer
 
-    async def _learn_balances(self, answer: Answer, position: Position) -> None:
+    async def _learn_balances(self, answer: Answer, position: Position) -> int:
+        """Finds the balances before the stretch. Returns how many of them the copy does not have yet."""
         first_lines = holdings_in(cast("Json", answer.document))
         if len(self._balances) > _MOST_BALANCES:
             self._balances.clear()
-        if not (new := [holding for holding in first_lines if holding not in self._balances]):
-            return
-        self._balances |= self._database.balances(new)
-        for holding in new:
-            if holding not in self._balances:
-                line = first_lines[holding]
-                self._balances[holding] = await self._before(line, answer.url) if position.has_gaps else Decimal(0)
+        if wanted := [holding for holding in first_lines if holding not in self._balances]:
+            self._balances |= self._database.balances(wanted)
+        new = {holding: first_lines[holding] for holding in wanted if holding not in self._balances}
+        for holding, line in new.items():
+            self._balances[holding] = await self._before(line, answer.url) if position.has_gaps else Decimal(0)
+        return len(new)
 
     async def _before(self, line: Json, url: str) -> Decimal | None:
         """The balance before the first line after a gap. A node counts it back from today's balance, if it can."""

@@ -40,7 +40,8 @@ class Table(NamedTuple):
 class Position(NamedTuple):
     """The one row of POSITION. The copy has all entries before `log_index`. The `cursor` asks for the next rows.
 
-    `accounts` are those of the key, or `*`. The last three numbers are the highest `id` of each table.
+    `accounts` are those of the key, or `*`. Three numbers are the highest `id` of each table. `balance_count` shows
+    whether somebody has deleted rows of BALANCES.
     """
 
     version: int
@@ -51,6 +52,7 @@ class Position(NamedTuple):
     transfers_id: int = 0
     settlements_id: int = 0
     ledger_id: int = 0
+    balance_count: int = 0
     has_gaps: bool = False
 
 

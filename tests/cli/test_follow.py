@@ -141,7 +141,7 @@ def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
 def test_a_key_for_some_accounts_copies_only_these(file):
     key = format_key(ALICES_READER)
     with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(ALICES_READER, "alice"))) as url:
-        assert follow(url, file, "--api-key", key).exit_code == 0
+        assert json.loads(follow(url, file, "--api-key", key).stdout)["accounts"] == ["alice"]
         assert compared(url, file, key)["fills"] == 7
         for table in ("fills", "orders", "ledger", "settlements", "balances"):
             assert run(file, f"SELECT DISTINCT account FROM {table}") == [("alice",)]
@@ -151,7 +151,7 @@ def test_a_key_for_some_accounts_copies_only_these(file):
 @pytest.mark.parametrize(
     ("sql", "words"),
     [
-        ("DROP TABLE raftbook_position", "has a table trades that raftbook did not make; name another database"),
+        ("DROP TABLE raftbook_position", "has a table trades that raftbook did not make; name another file"),
         ("DROP TABLE fills", "lacks the table fills"),
         ("ALTER TABLE fills DROP COLUMN fee", "lacks the column fee of the table fills"),
         ("DELETE FROM raftbook_position", "has 0 rows"),
@@ -179,6 +179,14 @@ def test_it_refuses_a_cluster_that_was_restored(file):
             assert_refused(url, file, "has rows that the cluster does not have")
     with served_node(*PAST, prepare=lambda node: node.recover()) as url:
         assert_refused(url, file, "another one, or restored")
+
+
+def test_it_does_not_count_on_from_balances_that_were_deleted(file):
+    with served_node(*PAST) as url, connect(url) as client:
+        assert follow(url, file).exit_code == 0
+        run(file, "DELETE FROM balances WHERE account = 'alice'")
+        client.submit_many(MORE)
+        assert_refused(url, file, "somebody has deleted or added rows of balances")
 
 
 def test_a_copy_learns_the_id_that_its_cluster_gets(file):

@@ -239,7 +239,12 @@ def follow(
             access,
             lambda client: Follower(client, Database(driver), lag, count, is_once=once, accepts_gaps=accept_gaps).run(),
         )
-    found = {"new_trades": trades, "log_index": position.log_index - 1, "has_gaps": bool(position.has_gaps)}
+    found: dict[str, object] = {
+        "new_trades": trades,
+        "log_index": position.log_index - 1,
+        "has_gaps": bool(position.has_gaps),
+    }
+    found |= {} if position.accounts == "*" else {"accounts": position.accounts.split(",")}
     gaps = ", except for the gaps in raftbook_gaps" if position.has_gaps else ""
     print_result(
         found, output, lambda _: f"{driver.name} has the history up to log index {position.log_index - 1:,}{gaps}"
