@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftbook.serving.doors.binance.handlers.requests import REQUESTS
 from raftbook.serving.doors.binance.streams import stream_of
-from raftbook.serving.doors.binance.ws_api import _OWN_REQUESTS
+from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS
 
 MANUAL = Path(__file__).parents[2] / "docs/binance/index.md"
 
@@ -49,7 +49,7 @@ async def test_the_table_of_what_is_missing_is_complete_and_has_nothing_that_is_
     names = {*OVER_WEBSOCKET.split()}
     assert (len(paths), len(names)) == (48, 55)
     missing = paths - {f"{request.method} {request.path}" for request in REQUESTS}
-    missing |= names - {request.name for request in REQUESTS} - _OWN_REQUESTS.keys()
+    missing |= names - {request.name for request in REQUESTS} - OWN_REQUESTS.keys()
     missing |= {name for name in STREAMS if stream_of(service, name) is None}
     section = MANUAL.read_text().partition("\n## What is missing\n")[2].partition("\n## ")[0]
     assert f"serves {len(paths - missing)} of Binance's {len(paths)} requests" in section
