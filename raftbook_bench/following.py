@@ -7,12 +7,12 @@ import contextlib
 import os
 import signal
 import sqlite3
-import sys
 import time
 import uuid
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from raftbook.basics.child_processes import module_command
 from raftbook.vocabulary.types import Side
 from raftbook_bench.kit.load import Load, accounts_of, run_load
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, limit, percentiles
@@ -86,7 +86,7 @@ async def measure_following(bench: Bench) -> list[Measurement]:
                 for number in range(2 * count)
             )
             await fill(f"http://{leader.address}", orders)
-            command = (sys.executable, "-m", "cli", "history", "follow", *arguments, "--url", f"http://{other.address}")
+            command = (*module_command("cli"), "history", "follow", *arguments, "--url", f"http://{other.address}")
             began_at, node_s = time.perf_counter(), cpu_seconds(other.process_id)
             async with started(*command, log=log) as follower:
                 await until_copied(count // 2)

@@ -136,7 +136,7 @@ def commands(group=None, path=()):
 )
 def test_takes_output(words, command):
     options = {option for parameter in command.params for option in parameter.opts}
-    assert {"--output", "-o"} <= options
+    assert ({"--output", "-o"} <= options) == (words != "sandbox run")  # Its output is that of the user's program.
 
 
 def test_none_is_left_out():
