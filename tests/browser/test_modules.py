@@ -439,7 +439,7 @@ async def test_the_ticket_reads_the_common_cases(blank: Page) -> None:
         ({"quantity": "1000.005"}, {"quantity": "At most 1,000.000"}),
         ({"quantity": "0.4"}, {"quantity": "The total must be at least 5.00"}),
         ({"type": "iceberg", "displayQuantity": "2.005"}, {"displayQuantity": "Must be less than the quantity"}),
-        ({"type": "iceberg", "displayQuantity": "0.02"}, {"displayQuantity": "Show at least 0.021"}),
+        ({"type": "iceberg", "displayQuantity": "0.02"}, {"displayQuantity": "Show at least 0.025"}),
         ({"type": "stop", "trailingPercent": "100"}, {"trailingPercent": "Must be below 100"}),
         ({"takeProfit": "9"}, {"takeProfit": "Must be above 10.05"}),
         ({"side": "sell", "stopLoss": "9"}, {"stopLoss": "Must be above 10.05"}),

@@ -191,3 +191,18 @@ async def test_one_node_cannot_replay_what_a_majority_has_signed_earlier(cluster
     cluster.instead["n2"][PATH] = cluster.instead["n3"][PATH] = refusing(503, "no_quorum")
     with pytest.raises(NoQuorumError):
         await client.signed(PATH, {}, trusted)
+
+
+async def test_nodes_that_signed_different_texts_are_asked_again(cluster):
+    """A checkpoint changes when a block is sealed, which can happen between the answers of two nodes."""
+    trusted = await cluster.client().voters()
+    await cluster.close("n3")
+
+    async def once(*request):
+        del cluster.instead["n1"][PATH]
+        await PlainTextResponse(signed("an earlier text\n", "n1").format())(*request)
+
+    client = cluster.client()
+    await client.voters()
+    cluster.instead["n1"][PATH] = once
+    assert signers_of(await client.signed(PATH, {}, trusted)) == ("n1", "n2")

@@ -20,7 +20,7 @@ from raftbook.notary.voters import Voters
 LATE_S: Final = 0.1
 """How long to wait for the other nodes once a majority has signed. A canceled request costs its connection."""
 _ATTEMPTS: Final = 3
-"""For the list of voters. The answers differ while it changes."""
+"""The answers differ while the list of voters changes, and while a block of the tape is sealed."""
 _PAUSE_S: Final = 0.3
 _NOT_DEFINITE: Final = (408, 421, 429)
 _REPEATED: Final = ("account", "trade_id", "before", "size", "nonce", "hashes_from")
@@ -86,7 +86,11 @@ class Collector:
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> Note:
         """See `RaftbookClient.signed`."""
-        answers, note = await self._collect(path, parameters, lambda _: [voters], min(voters.majority, len(self._urls)))
+        least_urls = min(voters.majority, len(self._urls))
+        for _ in range(_ATTEMPTS):
+            answers, note = await self._collect(path, parameters, lambda _: [voters], least_urls)
+            if note is not None or len({one.text for one in answers.notes.values()}) < 2:
+                break
         if note is None:
             raise answers.failure(voters.majority, self._http.authenticator.node_at)
         return note

@@ -69,6 +69,13 @@ async def live(
     return outcome
 
 
+def _is_founded(statuses) -> bool | None:
+    """Until then, a node tells clients of Binance that the symbol is invalid. A leader is ready after the founding."""
+    if not all(status and status["ready"] for status in statuses.values()):
+        return None
+    return len({status["applied_index"] for status in statuses.values()}) == 1 or None
+
+
 async def _live(
     schedule: Schedule,
     cluster: ChaosCluster,
@@ -78,6 +85,7 @@ async def _live(
     sabotage: Callable[[ChaosCluster], Awaitable[None]] | None,
 ) -> None:
     leader = await cluster.start_and_elect()
+    await cluster.wait_until(_is_founded, deadline_s=DEADLINE_S, awaited="that all nodes have the instruments")
     async with Clients(cluster, count=max(voters) + 1, seed=schedule.seed, door=DOORS[outcome.door]) as clients:
         observer = Observer(leader)
         chaos = Chaos(cluster, observer, capabilities, outcome)
