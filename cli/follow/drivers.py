@@ -23,7 +23,7 @@ _ADVICE: Final = {
     "42": _CHECK_RIGHTS,
     "3F": _CHECK_RIGHTS,
 }
-"""By the class of the SQLSTATE. A failed connection has none."""
+"""What to do, by the first two characters of the SQLSTATE. A failed connection has an empty SQLSTATE."""
 _CREATION_LOCK: Final = int.from_bytes(b"raftbook")
 
 

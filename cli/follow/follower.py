@@ -104,7 +104,7 @@ class Follower:
         return position
 
     async def _begin(self) -> Position:
-        """Checks that the copy and the cluster belong together. Makes the tables if there are none."""
+        """Checks that the copy and the cluster belong together. Makes the tables at the first start."""
         position = self._database.position()
         answer = await self._ask_first()
         if position is None:
