@@ -141,6 +141,11 @@ options of msgspec's structs. `turns` lets other threads run, which only Python 
 HOT: Final = ("event_bytes", "event_writer", "exchange", "order", "order_commands", "recorder", "request")
 """The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
 
+_SHIM_GROUPS: Final = 12
+_DECLARATIONS: Final = "__native_internal_raftbook.h"
+_UNOPTIMIZED: Final = re.compile(r"^extern (?=char \w+__top_level__\(|PyObject \*CPyPy_)", re.MULTILINE)
+"""Declarations of the functions that run once for a module, and of those that take a call from interpreted code."""
+
 SWITCH: Final = "RAFTBOOK_COMPILED"
 
 TYPES: Final = (
@@ -182,15 +187,16 @@ def build(root: Path, folder: Path) -> list[Path]:
 
         def build_extensions(self) -> None:
             compile_files = self.compiler.compile
-            header = _precompile_header(compile_files, self.extensions[0], Path(self.build_temp))
+            header = _precompile_header(compile_files, self.extensions[0], Path(self.build_temp), quick)
 
             def compile_file(file: str, options: dict[str, Any]) -> list[str]:
                 is_run_time = Path(file).parent == header.parent and not Path(file).name.startswith("__native")
-                before = [] if is_run_time else ["-include", str(header)]
+                before, after = ([], []) if is_run_time else (["-include", str(header)], quick)
                 if file.endswith(tuple(f"___{name}.c" for name in HOT)):
                     # Without the header: gcc crashes if that was compiled at another level.
-                    before, options = [], {**options, "extra_postargs": [*options["extra_postargs"], "-O2"]}
-                objects: list[str] = compile_files([file], extra_preargs=before, **options)
+                    before, after = [], ["-O2"]
+                options = options | {"extra_preargs": before, "extra_postargs": [*options["extra_postargs"], *after]}
+                objects: list[str] = compile_files([file], **options)
                 return objects
 
             def compile_in_parallel(files: list[str], **options: Any) -> list[str]:
@@ -201,36 +207,64 @@ def build(root: Path, folder: Path) -> list[Path]:
             super().build_extensions()
 
     os.chdir(root)
-    os.environ["CC"] = find_compiler() or "cc"
+    os.environ["CC"] = compiler = find_compiler() or "cc"
+    is_clang = _can_compile(compiler, "#ifndef __clang__\n#error\n#endif")
+    # Most of the code only calls Python's functions, so the slow steps of a compiler gain little.
+    quick = ["-mllvm", "-fast-isel", "-Xclang", "-disable-lifetime-markers"] if is_clang else ["-Og"]
+    unoptimized = "extern __attribute__((optnone)) " if is_clang else 'extern __attribute__((optimize("O0"))) '
     with TemporaryDirectory() as temporary:
         # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
         options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
-        extensions = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
+        library, *shims = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
+        declarations = Path(temporary, _DECLARATIONS)
+        declarations.write_text(_UNOPTIMIZED.sub(unoptimized, declarations.read_text()))
+        groups = _join_shims(shims)
+        extensions = [library, *(group[0] for group in groups)]
         for extension in extensions:
             extension.extra_compile_args = [*extension.extra_compile_args, *C_OPTIONS]
-            extension.include_dirs = extensions[0].include_dirs
+            extension.include_dirs = library.include_dirs
         command = ParallelBuild(Distribution({"name": "raftbook", "ext_modules": extensions}))
         command.build_lib = str(folder)
         command.build_temp = temporary
         command.parallel = True  # The extension modules too.
         command.ensure_finalized()
         command.run()
-    return [Path(output) for output in command.get_outputs()]
+    modules = {extension.name: Path(command.get_ext_fullpath(extension.name)) for extension in (library, *shims)}
+    for built, *others in groups:
+        for shim in others:
+            modules[shim.name].parent.mkdir(parents=True, exist_ok=True)
+            modules[shim.name].unlink(missing_ok=True)  # A running process may have loaded it.
+            shutil.copy(modules[built.name], modules[shim.name])
+    return [*modules.values()]
 
 
-def _precompile_header(compile_files: Callable[..., list[str]], library: Any, folder: Path) -> Path:
+def _join_shims(shims: list[Any]) -> list[list[Any]]:
+    """Returns groups of shims. The first of each gets the source of the whole group, so a copy of it serves the others.
+
+    A shim is the small extension module that loads one module from the library. Its function has the last part of that
+    module's name, so equal names go into different groups.
+    """
+    by_name = sorted(shims, key=lambda shim: Path(shim.sources[0]).name)
+    groups = [by_name[first::_SHIM_GROUPS] for first in range(_SHIM_GROUPS)]
+    for group in groups:
+        code = "".join(Path(shim.sources[0]).read_text() for shim in group)
+        Path(group[0].sources[0]).write_text(re.sub(r".*PyInit___init__.*", "", code))  # Only Windows needs that one.
+    return groups
+
+
+def _precompile_header(compile_files: Callable[..., list[str]], library: Any, folder: Path, options: list[str]) -> Path:
     """Compiles the declarations of Python and of the library once, and returns the header that stands for them.
 
-    Otherwise each of 300 C files would parse them again. gcc and clang both look for HEADER.gch.
+    Otherwise each of 170 C files would parse them again. gcc and clang both look for HEADER.gch.
     """
     header = folder / "declarations.c"  # setuptools compiles no file whose name ends in .h.
-    header.write_text('#include "__native_internal_raftbook.h"\n')
+    header.write_text(f'#include "{_DECLARATIONS}"\n')
     (compiled,) = compile_files(
         [str(header)],
         output_dir=str(folder),
         include_dirs=library.include_dirs,
         extra_preargs=["-x", "c-header"],
-        extra_postargs=library.extra_compile_args,
+        extra_postargs=[*library.extra_compile_args, *options],
     )
     Path(compiled).rename(f"{header}.gch")
     return header
@@ -242,12 +276,12 @@ def find_compiler() -> str | None:
     return next((command for command in commands if command and _can_compile(command)), None)
 
 
-def _can_compile(command: str) -> bool:
+def _can_compile(command: str, code: str = "#include <Python.h>") -> bool:
     compiler = shlex.split(command)
     if shutil.which(compiler[0]) is None:
         return False
     check = [*compiler, f"-I{sysconfig.get_path('include')}", "-fsyntax-only", "-xc", "-"]
-    return subprocess.run(check, input=b"#include <Python.h>", check=False).returncode == 0  # noqa: S603 (a compiler)
+    return subprocess.run(check, input=code.encode(), capture_output=True, check=False).returncode == 0  # noqa: S603
 
 
 class CompiledHook(BuildHookInterface[Any]):
