@@ -10,20 +10,32 @@ import sqlite3
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from operator import sub
+from statistics import mean, stdev
 from typing import Any, Final
 
 from raftbook.basics.child_processes import module_command
+from raftbook.serving.doors.v1.http.history import BURST_PAUSE_S
 from raftbook.vocabulary.types import Side
-from raftbook_bench.kit.load import Load, accounts_of, run_load
+from raftbook_bench.kit.load import Load, accounts_of, run_load, usage_of
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, limit, percentiles
-from raftbook_bench.kit.processes import DEADLINE_S, cpu_seconds, fill, memory_bytes, nodes_of, spot_market, started
+from raftbook_bench.kit.processes import (
+    DEADLINE_S,
+    Node,
+    cpu_seconds,
+    fill,
+    memory_bytes,
+    nodes_of,
+    spot_market,
+    started,
+)
 
 STEPS: Final = ("a follower copies trades", "a follower under 1,000 orders/s", "the highest rate with a follower")
 SHARE: Final = 10
 """One in so many of `Bench.trades` is copied."""
 STEADY: Final = Load("websocket", 9, rate=1_000)
 HIGHEST: Final = Load("websocket", 9, 512)
-TURNS: Final = 5
+TURNS: Final = 20
 _POLL_S: Final = 0.02
 
 Ask = Callable[[str], list[Any]]
@@ -115,13 +127,55 @@ async def measure_following(bench: Bench) -> list[Measurement]:
                 lag = Measurement(STEPS[1], how, percentiles(times_s), times_s=times_s)
 
                 bench.announce(STEPS[2])
-                rates, turn = {signal.SIGSTOP: 0.0, signal.SIGCONT: 0.0}, bench._replace(seconds=bench.seconds / TURNS)
-                for _ in range(TURNS):
-                    for sent in rates:
-                        os.kill(follower, sent)
-                        result = await run_load(turn, HIGHEST, targets)
-                        rates[sent] += result.commands / result.elapsed_s / TURNS
-    without, beside = rates.values()
-    figures = {"orders_per_s": round(beside), "orders_per_s_without": round(without)}
+                cost = await _cost(bench, leader, follower, ask, into)
+    return [copying, lag, cost]
+
+
+async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
+    """One unbroken load, while the follower is stopped and goes on in turns. So both meet the same machine."""
+    turn_s, settle_s = 0.3 * bench.seconds, min(BURST_PAUSE_S, bench.seconds / 10)
+    round_s = 2 * turn_s + settle_s
+    unbroken = bench._replace(seconds=TURNS * round_s)
+    load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))
+
+    async def taken(at_s: float) -> tuple[float, float]:
+        """The commands that the leader has at this time, and when it said so."""
+        await asyncio.sleep(at_s - time.perf_counter())
+        usage = await asyncio.to_thread(usage_of, leader)
+        return usage["entry_submissions_sum"], usage["at_s"]
+
+    async def rate(from_s: float) -> float:
+        (before, began_at), (after, ended_at) = await taken(from_s), await taken(from_s + turn_s)
+        return (after - before) / (ended_at - began_at)
+
+    def copied() -> int:
+        return int(ask("SELECT max(trade_id) FROM trades")[0][0])
+
+    beside, without = [], []
+    try:
+        idle, now = await taken(0)
+        commands = idle
+        while commands == idle and not load.done():
+            commands, now = await taken(now + _POLL_S)
+        first, cpu_s = copied(), cpu_seconds(follower)
+        for turn in range(TURNS):
+            begins_at = now + unbroken.warm_up_s / 2 + turn * round_s
+            beside.append(await rate(begins_at))
+            os.kill(follower, signal.SIGSTOP)
+            without.append(await rate(begins_at + turn_s + settle_s))  # The node first answers the last request.
+            os.kill(follower, signal.SIGCONT)
+        trades, cpu_s = copied() - first, cpu_seconds(follower) - cpu_s
+        await load
+    finally:
+        load.cancel()
+    usual = max(1, mean(without))
+    figures = {
+        "orders_per_s": round(mean(beside)),
+        "orders_per_s_without": round(usual),
+        "ratio": round(mean(beside) / usual, 3),
+        "ratio_standard_error": round(stdev(map(sub, beside, without)) / TURNS**0.5 / usual, 3),
+        "trades_per_s": round(trades / (TURNS * turn_s)),
+        "follower_cpu": round(cpu_s / (TURNS * turn_s), 3),
+    }
     how = f"512 outstanding orders, in {TURNS} turns with the follower stopped, and while it copies {into}"
-    return [copying, lag, Measurement(STEPS[2], how, figures | {"ratio": round(beside / max(1, without), 2)})]
+    return Measurement(STEPS[2], how, figures)

@@ -58,7 +58,7 @@ TIPS: Final = 100
 """The most that an iceberg may have."""
 LOWEST: Final = 1_000
 """The price of the best resting order."""
-STEPS: Final = 31
+STEPS: Final = 32
 PAYOUT: Final = "the payout of a contract"
 LONE_PAYOUT: Final = f"{PAYOUT}, at a single node"
 SMALL: Final = {"symbol": "ACME", "account": "small", "side": "buy", "price": "1", "quantity": "1"}
@@ -217,6 +217,12 @@ async def _trades(venue: _Venue) -> None:
         "orders in a large auction", f"{REPEATS // 10}, one by one; {left:,} levels cross", single_orders
     )
     await venue.measure("an uncross", f"It makes {left:,} trades", partial(venue.end, "BIG", Uncross("BIG")))
+
+    path = "/v1/history/rows?wait_s=60"
+    while b'"trades":[]' in (beginning := await ask(venue.address, "GET", path)):
+        path = "/v1/history/rows?wait_s=60&cursor=" + beginning.split(b'"')[3].decode()
+    rows = partial(_abreast, partial(ask, venue.address, "GET", path))
+    await venue.measure("a stretch of the history", f"{ABREAST} at a time; the first one with trades", rows)
 
 
 async def _endings(venue: _Venue) -> None:

@@ -576,9 +576,9 @@ def usage_of(node: Node) -> dict[str, float]:
     usage = {"cpu_s": cpu_seconds(node.process_id), "at_s": time.perf_counter()}
     if node.log_folder:
         usage["history_cpu_s"] = history_cpu_seconds(node.process_id)
-        connection = HTTPConnection(node.address, timeout=DEADLINE_S)
-        connection.request("GET", "/metrics")
-        metrics = connection.getresponse().read().decode()
+        with contextlib.closing(HTTPConnection(node.address, timeout=DEADLINE_S)) as connection:
+            connection.request("GET", "/metrics")
+            metrics = connection.getresponse().read().decode()
         usage |= {name: float(value) for name, value in METRICS.findall(metrics)}
         for segment in node.log_folder.glob("log-*"):
             # A snapshot may just have replaced it.

@@ -6,6 +6,7 @@ import json
 import re
 import sqlite3
 from contextlib import closing
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -18,8 +19,9 @@ from cli.follow.lag import Lag
 from cli.main import app
 from raftbook.client import connect
 from raftbook.errors import DatabaseAwayError
-from raftbook.records.history.search import copies
 from raftbook.security.signing import format_key
+from raftbook.serving.desk.pressure import Pressure
+from raftbook.serving.doors.v1.http import history
 from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
@@ -88,7 +90,7 @@ def assert_refused(url, file, words):
 
 @pytest.mark.parametrize("page_items", [3, 4, 4096])
 def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch, page_items):
-    monkeypatch.setattr(copies, "PAGE_ITEMS", page_items)
+    monkeypatch.setattr(history, "STRETCH_ITEMS", page_items)
     with served_node(*PAST) as url:
         assert json.loads(follow(url, file).stdout)["new_trades"] == 7
         counts = compared(url, file)
@@ -100,10 +102,28 @@ def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch,
     assert run(file, "SELECT price, date(timestamp) FROM trades WHERE trade_id = 1") == [("10.11", "2023-11-14")]
 
 
+def test_in_a_burst_of_orders_the_stretches_are_short_and_late_but_complete(file, monkeypatch):
+    pauses = []
+
+    async def sleep(seconds):
+        pauses.append(seconds)
+
+    monkeypatch.setattr(history, "asyncio", SimpleNamespace(sleep=sleep))
+    monkeypatch.setattr(history, "BURST_ITEMS", 3)
+    with served_node(*PAST) as url:
+        assert len(httpx.get(f"{url}/v1/history/rows", trust_env=False).json()["trades"]) == 7
+        monkeypatch.setattr(Pressure, "is_high", lambda *_: True)
+        stretch = httpx.get(f"{url}/v1/history/rows?wait_s=0.9", trust_env=False).json()
+        assert (len(stretch["transfers"]), stretch["trades"], pauses) == (3, [], [0.9])
+        assert follow(url, file).exit_code == 0
+        assert compared(url, file)["trades"] == 7
+    assert set(pauses[1:]) == {history.BURST_PAUSE_S}
+
+
 @pytest.mark.parametrize("is_committed", [False, True])
 def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committed):
     """Each write fails once: in the middle of its transaction, or after it."""
-    monkeypatch.setattr(copies, "PAGE_ITEMS", 4)
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
     owner, name = (Database, "write") if is_committed else (Sqlite, "execute_many")
     real, seen = getattr(owner, name), []
 
@@ -123,7 +143,7 @@ def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committe
 
 
 def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
-    monkeypatch.setattr(copies, "PAGE_ITEMS", 4)
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
     write = Database.write
 
     def after_another(self, *arguments):

@@ -155,6 +155,7 @@ class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
     accounts: tuple[str, ...] | None
     instruments: dict[str, Instrument]
     assets: dict[str, AssetRecord]
+    most_items: int
 
 
 class FindExtent(Struct, frozen=True, array_like=True, tag="extent"):

@@ -42,15 +42,18 @@ def first_place_after(reader: Reader, after: int) -> Place | None:
     return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
 
 
-def page_of_items(reader: Reader, after: int, up_to: int, offset: int) -> Steps[tuple[int, list[bytes]]]:
+def page_of_items(
+    reader: Reader, after: int, up_to: int, offset: int, most: int | None = None
+) -> Steps[tuple[int, list[bytes]]]:
     """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
+    most = most or PAGE_ITEMS
     found: list[bytes] = []
     for items in _pieces_after(reader.connection, after):
         end = bisect_right(items, up_to, key=_index_of)
         found += items[offset:end]
         offset = max(0, offset - end)
-        if len(found) > PAGE_ITEMS:
-            return max(after, min(up_to, _index_of(found[PAGE_ITEMS]) - 1)), found[:PAGE_ITEMS]
+        if len(found) > most:
+            return max(after, min(up_to, _index_of(found[most]) - 1)), found[:most]
         if end < len(items):
             break
         yield

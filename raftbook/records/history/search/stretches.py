@@ -27,7 +27,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     if not _has_same_past(reader, question, part.after):
         return Stretch(question.cursor, None)
     up_to = max(first - 1, min(part.up_to, question.up_to))
-    through, items = yield from page_of_items(reader, first - 1, up_to, passed)
+    through, items = yield from page_of_items(reader, first - 1, up_to, passed, question.most_items)
     cursor = through + 1, 0
     if through < up_to:
         # The page is full. A trade stays together with the orders that it filled, which are the next two items at most.
