@@ -208,16 +208,18 @@ def build(root: Path, folder: Path) -> list[Path]:
 
     os.chdir(root)
     os.environ["CC"] = compiler = find_compiler() or "cc"
-    is_clang = _can_compile(compiler, "#ifndef __clang__\n#error\n#endif")
     # Most of the code only calls Python's functions, so the slow steps of a compiler gain little.
-    quick = ["-mllvm", "-fast-isel", "-Xclang", "-disable-lifetime-markers"] if is_clang else ["-Og"]
-    unoptimized = "extern __attribute__((optnone)) " if is_clang else 'extern __attribute__((optimize("O0"))) '
+    quick, unoptimized = ["-mllvm", "-fast-isel", "-Xclang", "-disable-lifetime-markers"], "optnone"
+    if not _can_compile(shlex.join([*shlex.split(compiler), *quick])):  # Only clang has these options.
+        quick, unoptimized = ["-Og"], 'optimize("O0")'
     with TemporaryDirectory() as temporary:
         # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
         options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
         library, *shims = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
         declarations = Path(temporary, _DECLARATIONS)
-        declarations.write_text(_UNOPTIMIZED.sub(unoptimized, declarations.read_text()))
+        text, count = _UNOPTIMIZED.subn(f"extern __attribute__(({unoptimized})) ", declarations.read_text())
+        assert count > len(shims), "mypyc names its functions differently"
+        declarations.write_text(text)
         groups = _join_shims(shims)
         extensions = [library, *(group[0] for group in groups)]
         for extension in extensions:
@@ -239,7 +241,7 @@ def build(root: Path, folder: Path) -> list[Path]:
 
 
 def _join_shims(shims: list[Any]) -> list[list[Any]]:
-    """Returns groups of shims. The first of each gets the source of the whole group, so a copy of it serves the others.
+    """Returns groups of shims. It merges a group's sources into its first shim, which is later copied for the others.
 
     A shim is the small extension module that loads one module from the library. Its function has the last part of that
     module's name, so equal names go into different groups.
@@ -276,12 +278,13 @@ def find_compiler() -> str | None:
     return next((command for command in commands if command and _can_compile(command)), None)
 
 
-def _can_compile(command: str, code: str = "#include <Python.h>") -> bool:
+def _can_compile(command: str) -> bool:
     compiler = shlex.split(command)
     if shutil.which(compiler[0]) is None:
         return False
     check = [*compiler, f"-I{sysconfig.get_path('include')}", "-fsyntax-only", "-xc", "-"]
-    return subprocess.run(check, input=code.encode(), capture_output=True, check=False).returncode == 0  # noqa: S603
+    found = subprocess.run(check, input=b"#include <Python.h>", capture_output=True, check=False)  # noqa: S603 (a compiler)
+    return found.returncode == 0
 
 
 class CompiledHook(BuildHookInterface[Any]):
