@@ -132,9 +132,12 @@ async def measure_following(bench: Bench) -> list[Measurement]:
 
 
 async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
-    """One unbroken load, while the follower is stopped and goes on in turns. So both meet the same machine."""
-    turn_s, settle_s = 0.3 * bench.seconds, min(BURST_PAUSE_S, bench.seconds / 10)
-    round_s = 2 * turn_s + settle_s
+    """Pauses and resumes the follower under one load, so that both rates are measured under the same conditions.
+
+    A turn begins a while after its signal, since the node may still work on a request from before.
+    """
+    turn_s, settle_s = bench.seconds / 5, bench.seconds / 10 * BURST_PAUSE_S
+    running_s, round_s = turn_s + settle_s / 2, 2 * turn_s + 1.6 * settle_s
     unbroken = bench._replace(seconds=TURNS * round_s)
     load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))
 
@@ -157,25 +160,27 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
         commands = idle
         while commands == idle and not load.done():
             commands, now = await taken(now + _POLL_S)
+        await taken(now := now + unbroken.warm_up_s / 2)
         first, cpu_s = copied(), cpu_seconds(follower)
         for turn in range(TURNS):
-            begins_at = now + unbroken.warm_up_s / 2 + turn * round_s
-            beside.append(await rate(begins_at))
+            beside.append(await rate(now + turn * round_s + running_s - turn_s))
             os.kill(follower, signal.SIGSTOP)
-            without.append(await rate(begins_at + turn_s + settle_s))  # The node first answers the last request.
+            without.append(await rate(now + (turn + 1) * round_s - turn_s))
             os.kill(follower, signal.SIGCONT)
         trades, cpu_s = copied() - first, cpu_seconds(follower) - cpu_s
         await load
     finally:
         load.cancel()
+    if not trades:
+        raise BenchmarkFailedError("the follower has copied nothing under the highest rate; give more --seconds")
     usual = max(1, mean(without))
     figures = {
         "orders_per_s": round(mean(beside)),
         "orders_per_s_without": round(usual),
         "ratio": round(mean(beside) / usual, 3),
         "ratio_standard_error": round(stdev(map(sub, beside, without)) / TURNS**0.5 / usual, 3),
-        "trades_per_s": round(trades / (TURNS * turn_s)),
-        "follower_cpu": round(cpu_s / (TURNS * turn_s), 3),
+        "trades_per_s": round(trades / (TURNS * running_s)),
+        "follower_cpu": round(cpu_s / (TURNS * running_s), 3),
     }
     how = f"512 outstanding orders, in {TURNS} turns with the follower stopped, and while it copies {into}"
     return Measurement(STEPS[2], how, figures)

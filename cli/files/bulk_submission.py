@@ -207,7 +207,7 @@ class BulkSubmission:
         else:
             why, how = "an order with the same client order id came before", "with new client order ids"
         return (
-            f"warning: {subject} NOT entered, because {why}; to enter {these} anyway, submit a file with only "
+            f"warning: {subject} NOT entered again, because {why}; to enter {these} anyway, submit a file with only "
             f"{these} {how}; the whole file would enter its other orders twice"
         )
 

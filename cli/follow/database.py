@@ -50,7 +50,15 @@ class Database:
             if lacking := [column for column in wanted.columns if column not in found.get(table, ())]:
                 what = f"the column {lacking[0]} of the table {table}" if table in found else f"the table {table}"
                 raise DatabaseError(f"{name} lacks {what}; restore it, or {driver.elsewhere}")
+        self._check_balances()
         return Position(*driver.execute(f"SELECT {_quoted(Position._fields)} FROM {POSITION}")[0])
+
+    def _check_balances(self) -> None:
+        if self._driver.execute(f"SELECT 1 FROM {POSITION} WHERE balance_count <> (SELECT count(*) FROM {BALANCES})"):
+            raise DatabaseError(
+                f"somebody has deleted or added rows of {BALANCES} in {self.name}, so new balances would be wrong; "
+                f"restore the table, or {self.elsewhere}"
+            )
 
     def create(self, position: Position) -> Position:
         """Makes the tables, unless another follower has just done so. Returns the stored position."""
@@ -73,21 +81,23 @@ class Database:
 
     def balances(self, holdings: Collection[Holding]) -> dict[Holding, Decimal | None]:
         """Returns the stored balances. They are newer than the follower's position if another follower has gone on."""
-        sql = f"SELECT balance FROM {BALANCES} WHERE account = ? AND asset = ?"
-        driver = self._driver
-        with driver.transaction():
-            found = {
-                holding: None if balance is None else Decimal(balance)
-                for holding in holdings
-                for (balance,) in driver.execute(sql, holding)
-            }
-            if len(found) < len(holdings) and driver.execute(
-                f"SELECT 1 FROM {POSITION} WHERE balance_count <> (SELECT count(*) FROM {BALANCES})"
-            ):
-                raise DatabaseError(
-                    f"somebody has deleted or added rows of {BALANCES} in {self.name}, so new balances would be wrong; "
-                    f"restore the table, or {driver.elsewhere}"
-                )
+        sql = (
+            "SELECT balance, (SELECT line.balance FROM ledger AS line WHERE (line.account, line.asset) = "
+            f"(held.account, held.asset) ORDER BY id DESC LIMIT 1) FROM {BALANCES} AS held "
+            "WHERE account = ? AND asset = ?"
+        )
+        found: dict[Holding, Decimal | None] = {}
+        with self._driver.transaction():
+            for holding in holdings:
+                for balance, in_ledger in self._driver.execute(sql, holding):
+                    if in_ledger not in (None, balance):
+                        raise DatabaseError(
+                            f"in {self.name}, {holding[0]} has {balance} {holding[1]} in {BALANCES}, but {in_ledger} "
+                            f"after the last ledger line; undo the change that somebody made, or {self.elsewhere}"
+                        )
+                    found[holding] = None if balance is None else Decimal(balance)
+            if len(found) < len(holdings):
+                self._check_balances()
         return found
 
     def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]]) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from cli.display.errors import WrongUsageError
+from cli.display.errors import WrongUsageError, tell
 from cli.display.spreadsheet import Kind
 from cli.follow.tables import Row
 from raftbook.errors import DatabaseAwayError, DatabaseError
@@ -16,7 +16,9 @@ from raftbook.errors import DatabaseAwayError, DatabaseError
 _LOCK_S: Final = 30
 _MOST_NAME_BYTES: Final = 63
 _SEE_LOG: Final = "the log of the server may say more"
-_CHECK_RIGHTS: Final = "the user needs the right CREATE on the database, or a schema of its own"
+_CHECK_RIGHTS: Final = (
+    "give a --schema that the user owns, or a new one if it has CREATE on the database"
+)
 _ADVICE: Final = {
     "": "check TARGET, that the server runs, and the password in PGPASSWORD or ~/.pgpass",
     "23": "remove the rows or constraints that others have added, and let their columns allow null",
@@ -152,7 +154,9 @@ class Postgres:
             )
         if schema is not None and not 0 < len(schema.encode()) <= _MOST_NAME_BYTES:
             raise WrongUsageError(f"--schema: a name has 1 to {_MOST_NAME_BYTES} bytes")
-        self.name = "PostgreSQL"
+        if "password" in settings:
+            tell("other users of this machine can see a password on the command line; use PGPASSWORD or ~/.pgpass")
+        self.name = "PostgreSQL" if schema is None else f"the schema {schema}"
         self._psycopg, self._url, self._schema = psycopg, url, schema
         self._connection: Any = None
         self._has_connected = False
@@ -180,7 +184,7 @@ class Postgres:
         except self._psycopg.Error as error:
             lost = self._connection is None or self._connection.closed
             self.close()
-            told = f"PostgreSQL: {error.diag.message_primary or ' '.join(str(error).split())}"
+            told = f"PostgreSQL: {error.diag.message_primary or ' '.join(str(error).split())}".rstrip(".")
             is_read_only = isinstance(error, self._psycopg.errors.ReadOnlySqlTransaction)
             if self._has_connected and (lost or is_read_only or isinstance(error, self._psycopg.OperationalError)):
                 raise DatabaseAwayError(told) from None

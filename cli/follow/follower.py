@@ -74,6 +74,8 @@ class Follower:
         self._balances.clear()
         position = await self._begin()
         assert self._committed_index is not None
+        if position.log_index > self._committed_index:
+            await self._next(position)  # There may be nothing to copy, but the node must accept the cursor.
         while not self._is_once or position.log_index <= self._committed_index:
             answer = await self._next(position)
             stretch = cast("Json", answer.document)
@@ -91,6 +93,8 @@ class Follower:
             if GAPS in rows:
                 self._balances.clear()
                 tell(f"warning: the copy lacks the log indexes {position.log_index:,} to {after.log_index - 1:,}")
+            if self._failing_since is not None:
+                tell("the cluster and the database answer again")
             position, self._failing_since = after, None
             is_at_end = position.log_index > answer.log_index
             if is_at_end and answer.stale_since is None:
@@ -150,8 +154,8 @@ class Follower:
             )
         if position.accounts != accounts:
             raise WrongHistoryError(
-                f"{name} has the rows of the accounts {position.accounts}, and this key is for {accounts}; use a key "
-                f"for the same accounts, or {self._database.elsewhere}"
+                f"{name} has the rows of {_named(position.accounts)}, and this key is for {_named(accounts)}; use a "
+                f"key for the same accounts, or {self._database.elsewhere}"
             )
 
     async def _next(self, position: Position) -> Answer:
@@ -206,6 +210,10 @@ def _origin_of(answer: Answer) -> tuple[str, str]:
     """The cluster and the accounts, as a Position has them."""
     cluster = " ".join(filter(None, (answer.headers[CLUSTER_HEADER], answer.headers.get(CLUSTER_ID_HEADER))))
     return cluster, ",".join(sorted(cast("Json", answer.document).get("accounts", "*")))
+
+
+def _named(accounts: str) -> str:
+    return "all accounts" if accounts == "*" else f"the accounts {accounts}"
 
 
 def _resumes_at(answer: Answer) -> int:

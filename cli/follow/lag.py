@@ -31,7 +31,7 @@ class Lag:
         self._index = Gauge("raftbook_follower_log_index", "The copy has the log up to here.", registry=registry)
 
     def serve(self, address: str) -> None:
-        """Answers GET /metrics there, in a thread. The lag grows also while the cluster or the database is away."""
+        """Answers GET /metrics there, in a thread. The lag grows whenever the follower does not go on."""
         host, port = parse_address(address)
         try:
             start_http_server(port, host, self._registry)

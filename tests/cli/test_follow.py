@@ -18,7 +18,7 @@ from cli.follow.drivers import Sqlite
 from cli.follow.lag import Lag
 from cli.main import app
 from raftbook.client import connect
-from raftbook.errors import DatabaseAwayError
+from raftbook.errors import DatabaseAwayError, DatabaseError
 from raftbook.security.signing import format_key
 from raftbook.serving.desk.pressure import Pressure
 from raftbook.serving.doors.v1.http import history
@@ -102,22 +102,29 @@ def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch,
     assert run(file, "SELECT price, date(timestamp) FROM trades WHERE trade_id = 1") == [("10.11", "2023-11-14")]
 
 
-def test_in_a_burst_of_orders_the_stretches_are_short_and_late_but_complete(file, monkeypatch):
+def test_in_a_burst_of_orders_a_copy_is_slowed_until_it_is_far_behind(file, monkeypatch):
     pauses = []
 
     async def sleep(seconds):
         pauses.append(seconds)
 
+    def stretch(**parameters):
+        return httpx.get(f"{url}/v1/history/rows", params=parameters, trust_env=False).json()
+
     monkeypatch.setattr(history, "asyncio", SimpleNamespace(sleep=sleep))
     monkeypatch.setattr(history, "BURST_ITEMS", 3)
-    with served_node(*PAST) as url:
-        assert len(httpx.get(f"{url}/v1/history/rows", trust_env=False).json()["trades"]) == 7
-        monkeypatch.setattr(Pressure, "is_high", lambda *_: True)
-        stretch = httpx.get(f"{url}/v1/history/rows?wait_s=0.9", trust_env=False).json()
-        assert (len(stretch["transfers"]), stretch["trades"], pauses) == (3, [], [0.9])
+    with served_node(*MONEY, entry_takes_s=1) as url, connect(url) as client:
         assert follow(url, file).exit_code == 0
-        assert compared(url, file)["trades"] == 7
-    assert set(pauses[1:]) == {history.BURST_PAUSE_S}
+        cursor = stretch()["cursor"]
+        client.submit_many(PAST[len(MONEY) : -5])
+        assert (len(stretch(cursor=cursor)["trades"]), pauses) == (6, [])
+        monkeypatch.setattr(Pressure, "is_high", lambda *_: True)
+        assert (len(stretch(cursor=cursor, wait_s=0.9)["trades"]), pauses) == (0, [0.9])
+        assert follow(url, file).exit_code == 0
+        assert compared(url, file)["trades"] == 6
+        assert set(pauses[1:]) == {history.BURST_PAUSE_S}
+        monkeypatch.setattr(history, "MOST_BEHIND_NS", 10**9)
+        assert len(stretch(cursor=cursor)["trades"]) == 6
 
 
 @pytest.mark.parametrize("is_committed", [False, True])
@@ -139,6 +146,7 @@ def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committe
         finished = follow(url, file)
         assert finished.exit_code == 0, finished.stderr
         assert "the database is away; trying again" in finished.stderr
+        assert is_committed or finished.stderr.endswith("the cluster and the database answer again\n")
         assert compared(url, file)["trades"] == 7
 
 
@@ -201,12 +209,30 @@ def test_it_refuses_a_cluster_that_was_restored(file):
         assert_refused(url, file, "another one, or restored")
 
 
+def test_it_refuses_a_restored_cluster_that_has_come_just_as_far(file):
+    deposit = PAST[len(MONEY)]
+    with served_node(*MONEY, deposit) as url:
+        assert follow(url, file).exit_code == 0
+    with served_node(*MONEY, entry_takes_s=1) as url, connect(url) as client:
+        client.submit({**deposit, "amount": "999"})
+        assert_refused(url, file, "has rows that the cluster does not have")
+
+
 def test_it_does_not_count_on_from_balances_that_were_deleted(file):
-    with served_node(*PAST) as url, connect(url) as client:
+    with served_node(*PAST) as url, closing(Sqlite(file)) as running:
         assert follow(url, file).exit_code == 0
         run(file, "DELETE FROM balances WHERE account = 'alice'")
-        client.submit_many(MORE)
         assert_refused(url, file, "somebody has deleted or added rows of balances")
+        with pytest.raises(DatabaseError, match="somebody has deleted"):
+            Database(running).balances([("alice", "USD")])
+
+
+def test_it_does_not_count_on_from_a_balance_that_was_changed(file):
+    with served_node(*PAST) as url, connect(url) as client:
+        assert follow(url, file).exit_code == 0
+        run(file, "UPDATE balances SET balance = 'five' WHERE account = 'alice' AND asset = 'USD'")
+        client.submit_many(MORE)
+        assert_refused(url, file, r"alice has five USD in balances, but [\d.]+ after the last ledger line")
 
 
 def test_a_copy_learns_the_id_that_its_cluster_gets(file):

@@ -124,7 +124,8 @@ async def test_a_wrong_password_and_tables_of_others_stop_it(make_cluster, tmp_p
     with postgres() as server, psycopg.connect(server.url, autocommit=True) as database:
         refused = follow(server.url.replace(PASSWORD, "mistyped"))
         assert (refused.returncode, "password authentication failed" in refused.stderr) == (1, True)
-        assert "PGPASSWORD" in refused.stderr
+        assert "other users of this machine can see a password" in refused.stderr
+        assert "the password in PGPASSWORD" in refused.stderr
         assert "mistyped" not in refused.stderr
         database.execute("CREATE TABLE orders (pizza text)")
         refused = follow(server.url)

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 BURST_PER_S: Final = 5_000
-"""With fewer commands a second, a copy never gives way. So other programs on the machine cannot hold it up."""
+"""Commands. Below this rate a copy is never slowed, even on a busy machine."""
 _BUSY_SHARE: Final = 0.75
 _SHORTEST_S: Final = 0.2
 """The kernel counts in hundredths of a second, so a shorter time says little."""
@@ -37,7 +37,7 @@ def usage_now(commands: int) -> Usage:
 
 
 class Pressure:
-    """Pure: the caller says what was used."""
+    """Detects a burst from one `Usage` after the other. Pure."""
 
     def __init__(self) -> None:
         self._before: Usage | None = None
@@ -45,7 +45,9 @@ class Pressure:
 
     def is_high(self, now: Usage) -> bool:
         """Whether there was a burst since the last call, and the node or its machine had little time to spare."""
-        before = self._before = self._before or now
+        if self._before is None:
+            self._before = now
+        before = self._before
         elapsed_s = now.at_s - before.at_s
         if elapsed_s >= _SHORTEST_S:
             self._before = now

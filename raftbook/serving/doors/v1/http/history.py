@@ -94,7 +94,9 @@ OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left ou
 STRETCH_ITEMS: Final = 4_096
 BURST_ITEMS: Final = 128
 BURST_PAUSE_S: Final = 1.0
-"""In a burst of orders, a stretch is short and begins late."""
+"""In a burst of orders, the node waits this long and returns at most BURST_ITEMS."""
+MOST_BEHIND_NS: Final = 600 * 10**9
+"""A copy that is further behind is not slowed. Otherwise a lasting load could make it miss rows."""
 _TAG: Final = "History"
 _What = Literal["trades", "fills", "orders", "transfers", "settlements"]
 
@@ -249,20 +251,22 @@ class HistoryHandlers(Handlers):
         stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
         A node refuses the cursor of a history that is not its own, such as that of a cluster before a restore.
 
-        While a burst of orders needs the node's processors, the answer comes a second later, and its stretch is short.
+        While a burst of orders needs the node's processors, it answers up to a second later, with a stretch of 128.
+        It does not do so for a cursor that is over ten minutes behind.
         """
         caller, reads = caller_of(request.scope), self._reads
         accounts = caller.accounts_for(None)
         first, passed, *last = map(int, (query["cursor"] or "1-0-0-0").split("-"))
         if first == 0:
             malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
-        most_items = STRETCH_ITEMS
-        if self._pressure.is_high(usage_now(progress_of(reads.state).submissions)):
+        progress, latest, most_items = progress_of(reads.state), Place(*last), STRETCH_ITEMS
+        is_in_burst = self._pressure.is_high(usage_now(progress.submissions))
+        if is_in_burst and progress.time - latest.timestamp < MOST_BEHIND_NS:
             most_items = BURST_ITEMS
             await asyncio.sleep(min(BURST_PAUSE_S, query["wait_s"]))
         log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
         instruments, assets = instruments_of(reads.state), assets_of(reads.state)
-        question = FindStretch((first, passed), Place(*last), log_index, accounts, instruments, assets, most_items)
+        question = FindStretch((first, passed), latest, log_index, accounts, instruments, assets, most_items)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
         if stretch.last is None:
             detail = "the rows before this cursor are not those of this cluster; begin again without a cursor"
