@@ -16,9 +16,7 @@ from raftbook.errors import DatabaseAwayError, DatabaseError
 _LOCK_S: Final = 30
 _MOST_NAME_BYTES: Final = 63
 _SEE_LOG: Final = "the log of the server may say more"
-_CHECK_RIGHTS: Final = (
-    "give a --schema that the user owns, or a new one if it has CREATE on the database"
-)
+_CHECK_RIGHTS: Final = "give a --schema that the user owns, or a new one if it has CREATE on the database"
 _ADVICE: Final = {
     "": "check TARGET, that the server runs, and the password in PGPASSWORD or ~/.pgpass",
     "23": "remove the rows or constraints that others have added, and let their columns allow null",
