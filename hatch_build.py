@@ -208,10 +208,10 @@ def build(root: Path, folder: Path) -> list[Path]:
 
     os.chdir(root)
     os.environ["CC"] = compiler = find_compiler() or "cc"
-    # Most of the code only calls Python's functions, so the slow steps of a compiler gain little.
+    # clang is slower than gcc, and its slowest steps gain little here. gcc's -Og would cost a node 4 %.
     quick, unoptimized = ["-mllvm", "-fast-isel", "-Xclang", "-disable-lifetime-markers"], "optnone"
     if not _can_compile(shlex.join([*shlex.split(compiler), *quick])):  # Only clang has these options.
-        quick, unoptimized = ["-Og"], 'optimize("O0")'
+        quick, unoptimized = [], 'optimize("O0")'
     with TemporaryDirectory() as temporary:
         # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
         options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
