@@ -170,6 +170,15 @@ class SystemCluster(PreparedCluster):
 
         return await self.wait_until(agreed, deadline_s=DEADLINE_S, awaited=f"a leader among {', '.join(node_ids)}")
 
+    async def wait_for_connections(self) -> None:
+        """Returns when each node is connected to all others."""
+
+        def connected(statuses):
+            peers = len(statuses) - 1
+            return all(status and len(status["connected_peers"]) == peers for status in statuses.values()) or None
+
+        await self.wait_until(connected, deadline_s=DEADLINE_S, awaited="connections between all nodes")
+
     async def wait_for_role(self, node_id: str, *roles: str) -> str:
         def found(statuses):
             status = statuses[node_id]

@@ -126,6 +126,7 @@ async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machin
         assert not stored.is_voter
     cluster.start("n3")
     await cluster.wait_for_role("n3", "follower")
+    await cluster.wait_for_connections()  # Until it dials again, a node remembers that it has refused n3.
     await done(cluster, "verify", "--url", cluster.url("n1"))
     async with RaftbookClient(cluster.url("n2")) as client:
         assert len(await client.fills(account="buy")) == 6
