@@ -394,7 +394,7 @@ class NodeService:
                     f"this node has just started and has applied the log only up to {self.state.index}; use "
                     "another node, or wait until /readyz reports this one as ready"
                 )
-            if self.clock() >= deadline:
+            if self._has_joined or self.clock() >= deadline:
                 return
             await asyncio.sleep(POLL_S)
 
