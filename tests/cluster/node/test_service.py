@@ -200,7 +200,9 @@ async def test_a_node_that_has_just_started_takes_orders_when_it_has_caught_up_w
     with pytest.raises(NotReadyError, match="applied the log only up to 0"):
         await joining
     service.on_message("n2", NodeReport(1, "leader", "n2", 1, 1, 1, 0, "", True, False))
+    began_at = service.clock()
     await service.wait_joined(timeout_s=5.0)
+    assert service.clock() == began_at, "a node that is ready lets nobody wait"
     service.on_message("n2", NodeReport(1, "leader", "n2", 500, 500, 500, 0, "", True, False))
     await service.wait_joined(timeout_s=5.0)
     assert not failures
