@@ -29,9 +29,10 @@ class Database:
 
     def _position(self) -> Position | None:
         driver, name = self._driver, self.name
-        found = {table: columns for table in TABLES if (columns := driver.columns_of(table))}
-        if not found:
+        if not any(map(driver.columns_of, TABLES)):
             return None
+        # A second look, since another follower may have made all tables during the first one.
+        found = {table: columns for table in TABLES if (columns := driver.columns_of(table))}
         if "version" not in found.get(POSITION, ()):
             raise DatabaseError(
                 f"{name} has a table {next(iter(found))} that raftbook did not make; {driver.elsewhere}"
