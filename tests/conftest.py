@@ -57,7 +57,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite",
         action="store_true",
-        help="write the expected output of tests/engine/scripts/*.txt anew; read the diff before you commit it",
+        help="write the answers of tests/engine/scripts and the digests of an unreleased level; read the diff",
     )
 
 

@@ -374,6 +374,11 @@ def short_digest(node: Json) -> str:
     return (node["digest"] or "")[:DIGEST_SHOWN]
 
 
+def release_text(node: Json) -> str:
+    """The version, and the newest feature level that it knows. Two releases call themselves 0.3.0."""
+    return f"{node['release']} (level {node['newest_level']})" if node.get("release") else ""
+
+
 NODES: Final = (
     Column("node", "id"),
     Column("role", "role", rank=2),
@@ -384,7 +389,7 @@ NODES: Final = (
     Column("digest", short_digest, rank=6),
     Column("address", "api_address", rank=5),
     Column("history", "history", rank=4, rare=True),
-    Column("release", "release", rank=9, rare=True),
+    Column("release", release_text, rank=9, rare=True),
     Column("reachable", lambda node: "yes" if node["reachable"] else ("no", "bold red"), rank=1),
 )
 COMPARED_NODES: Final = (

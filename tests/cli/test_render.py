@@ -309,6 +309,11 @@ def test_a_time_is_shown_in_utc_without_loss():
     assert utc_time(1_340_285_400_000_001_999) == "2012-06-21 13:30:00.000001"
 
 
+def test_two_releases_with_the_same_version_are_told_apart():
+    nodes = [{"release": "0.3.0", "newest_level": 4}, {"release": "0.3.0", "newest_level": 5}, {"release": None}]
+    assert [render.release_text(node) for node in nodes] == ["0.3.0 (level 4)", "0.3.0 (level 5)", ""]
+
+
 def test_a_cluster_without_a_quorum_says_so_and_shows_what_is_not_known_as_empty():
     unknown = dict.fromkeys(("role", "term", "commit_index", "applied_index", "digest", "lag"))
     cluster = {

@@ -3,59 +3,45 @@
     python -m tests.engine.determinism                              the digests, as golden/ keeps them
     python -m tests.engine.determinism --interpreters PYTHON …      what each of these makes of the logs, in a table
 
-The logs are drawn from seeds and hold every kind of command there is, some of them no command at all. The second form
-makes a virtual environment with the locked dependencies for each interpreter, and throws it away again. Exit code 1 if
-any two differ, or if they differ from what is kept.
+golden/ keeps the logs as bytes, so they stay the same when a generator changes. They hold every kind of command, and
+some bytes that are no command. Only the logs of a feature level that is not released may be written again.
+
+The second form makes a virtual environment with the locked dependencies for each interpreter, and throws it away
+again. Exit code 1 if any two differ, or if they differ from what is kept.
 """
 
 from __future__ import annotations
 
 import argparse
+import lzma
 import shutil
 import subprocess
 import sys
 import tempfile
 from hashlib import blake2b
-from itertools import islice
 from pathlib import Path
-from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
 from rich.console import Console
 from rich.table import Table
 
-from raftbook.engine import AddNode, ClearBook, Command, Event, Exchange, Execution, Malformed, RaiseLevel
+from raftbook.engine import Event, Exchange, Execution, Malformed
 from raftbook.state_machine import StateMachine
-from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_entry
+from raftbook.vocabulary.cbor import decode_item, encode_item
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import LoggedCommand
-from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT
-from tests.engine.dense_flow import DenseFlow
-from tests.engine.key_flow import KeyFlow
-from tests.engine.list_flow import ListFlow, ListMoneyFlow
-from tests.engine.money_flow import MoneyFlow
-from tests.engine.node_flow import NodeFlow
-from tests.engine.session_flow import SessionFlow
-from tests.engine.venue_flow import VenueFlow
+from tests.support.releases import RELEASED_LEVEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
-KEPT = Path(__file__).parent / "golden" / "digests.txt"
-"""`pytest --rewrite` writes it anew."""
+GOLDEN = Path(__file__).parent / "golden"
+KEPT = GOLDEN / "digests.txt"
+LOG_SUFFIX = ".cbor.xz"
 
 ORIGIN = "n1.1"
-DENSE_SEEDS = range(1, 13)
-DENSE_COMMANDS = 300
-FLOW_COMMANDS = 2_000
-MONEY_COMMANDS = 1_000
-LIST_COMMANDS = 500
-LISTS_SEED = 28
-SESSION_COMMANDS = 200
-VENUE_COMMANDS = 400
-VENUE_SEED = 1
 NO_COMMAND = b"\xff"
 SUBPROCESS_TIMEOUT_S = 600
 
@@ -85,149 +71,37 @@ def raw_entry(timestamp: int, first_sequence: int, commands: Sequence[LoggedComm
     return encode_entry(timestamp, [RawRun(ORIGIN, first_sequence, raw)] if raw else [])
 
 
-def dense_log(seed: int) -> Log:
-    """A life of close commands, as the engine and its oracle live it."""
-    flow = DenseFlow(Random(seed))
-    machine = state_machine(flow.closed_orders_kept)
-    now, sequence = flow.first_moment, 1
-    commands: Sequence[Command] = flow.instruments()
-    raw_entries = []
-    while sequence <= DENSE_COMMANDS:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        machine.apply(machine.index + 1, raw_entries[-1])
-        sequence += len(commands)
-        now += flow.elapsed(now)
-        commands = flow.commands(now, machine.exchange.orders(), machine.exchange.statuses)
-    return Log(f"dense-{seed}", flow.closed_orders_kept, tuple(raw_entries))
+def log_names(golden: Path = GOLDEN) -> list[str]:
+    return list(dict.fromkeys(line.split()[0] for line in (golden / KEPT.name).read_text().splitlines()))
 
 
-def flow_log() -> Log:
-    """Order flow as a market's, half of it of the rarer kinds, in entries of many sizes."""
-    numbers = Random(1)
-    now, sequence = 1_700_000_000_000_000_000, 1
-    flow = OrderFlow(1, ("ACME", "BTC"), exotic_share=0.5, clock=lambda: now)
-    commands: Sequence[Command] = flow.instruments()
-    raw_entries = []
-    while sequence <= FLOW_COMMANDS:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        sequence += len(commands)
-        now += numbers.randrange(200_000_000)
-        commands = list(islice(flow, numbers.randrange(30)))
-    return Log("flow", CLOSED_ORDERS_KEPT, tuple(raw_entries))
+def logs(golden: Path = GOLDEN) -> Iterator[Log]:
+    for name in log_names(golden):
+        closed_orders_kept, raw_entries = decode_item(lzma.decompress(_file_of(name, golden).read_bytes()))
+        yield Log(name, closed_orders_kept, tuple(raw_entries))
 
 
-def keys_log() -> Log:
-    """API keys between orders."""
-    numbers = Random(1)
-    flow, keys = DenseFlow(numbers), KeyFlow(numbers, share=0.5)
-    now, sequence = flow.first_moment, 1
-    commands: Sequence[Command] = flow.instruments()
-    raw_entries = []
-    while sequence <= DENSE_COMMANDS:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        sequence += len(commands)
-        now += flow.elapsed(now)
-        commands = (*flow.commands(now, (), {}), *keys.commands(now))
-    return Log("keys", flow.closed_orders_kept, tuple(raw_entries))
+def _file_of(name: str, golden: Path) -> Path:
+    return golden / "logs" / f"{name}{LOG_SUFFIX}"
 
 
-def with_wide_id(command: Command) -> Command:
-    name = getattr(command, "client_order_id", None)
-    return command if name is None else command._replace(client_order_id=f'{name}/"\\~=')
+def is_released(name: str) -> bool:
+    """Whether this log belongs to a released feature level. The name of a log begins with its level from 5 on."""
+    words = name.split("-")
+    return words[0] != "level" or int(words[1]) <= RELEASED_LEVEL
 
 
-def level_2_log() -> Log:
-    """Level 2 from the middle of an entry on; before, commands of level 2 are unknown.
-
-    After it, client order ids have characters that level 1 refuses.
-    """
-    numbers = Random(2)
-    flow, nodes = DenseFlow(numbers), NodeFlow(numbers, share=0.5, highest_level=2)
-    now, sequence = flow.first_moment, 1
-    commands: Sequence[Command] = flow.instruments()
-    raw_entries = []
-    while sequence <= DENSE_COMMANDS:
-        if len(raw_entries) == 20:
-            commands = (AddNode("n1", "n1:1", "n1:2"), RaiseLevel(2), AddNode("n1", "n1:1", "n1:2"))
-        raw_entries.append(raw_entry(now, sequence, commands))
-        sequence += len(commands)
-        now += flow.elapsed(now)
-        of_nodes = [command for command in nodes.commands(now) if not isinstance(command, RaiseLevel)]
-        commands = (*flow.commands(now, (), {}), *of_nodes)
-        if len(raw_entries) > 20:
-            commands = [with_wide_id(command) for command in commands]
-    return Log("level-2", flow.closed_orders_kept, tuple(raw_entries))
-
-
-def money_log() -> Log:
-    """Level 3: orders that are backed by money, and commands about accounts between them."""
-    return log_with_money("money", DenseFlow(Random(3)), MoneyFlow(Random(3), share=0.5), MONEY_COMMANDS)
-
-
-def lists_log() -> Log:
-    """Level 4: lists, conditional orders, generations, and fees from what is received."""
-    return log_with_money(
-        "lists", ListFlow(Random(LISTS_SEED)), ListMoneyFlow(Random(LISTS_SEED), 0.05, 1), LIST_COMMANDS
-    )
-
-
-def log_with_money(name: str, flow: DenseFlow, money: MoneyFlow, command_count: int) -> Log:
-    assert money.has_money
-    machine = state_machine(flow.closed_orders_kept)
-    now, sequence = flow.first_moment, 1
-    commands: Sequence[Command] = money.begin(flow.instruments())
-    raw_entries = []
-    while sequence <= command_count:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        machine.apply(machine.index + 1, raw_entries[-1])
-        sequence += len(commands)
-        now += flow.elapsed(now) + money.elapsed()
-        orders = flow.commands(now, machine.exchange.orders(), machine.exchange.statuses)
-        commands = (*money.ordered(orders), *money.commands(now))
-    return Log(name, flow.closed_orders_kept, tuple(raw_entries))
-
-
-def sessions_log() -> Log:
-    """Level 4: most orders come through sessions."""
-    flow, sessions = DenseFlow(Random(4)), SessionFlow(Random(4))
-    machine = state_machine(flow.closed_orders_kept)
-    now, sequence = flow.first_moment, 1
-    commands: Sequence[LoggedCommand] = (RaiseLevel(4), *flow.instruments(), *sessions.begin())
-    raw_entries = []
-    while sequence <= SESSION_COMMANDS:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        machine.apply(machine.index + 1, raw_entries[-1])
-        sequence += len(commands)
-        now += flow.elapsed(now) + sessions.elapsed()
-        exchange = machine.exchange
-        commands = sessions.around(now, flow.commands(now, exchange.orders(), exchange.statuses), exchange.sessions)
-    return Log("sessions", flow.closed_orders_kept, tuple(raw_entries))
-
-
-def venue_log() -> Log:
-    """Level 4: schedules and contracts."""
-    flow = VenueFlow(Random(VENUE_SEED))
-    machine = state_machine(flow.closed_orders_kept)
-    now, sequence, commands = flow.first_moment, 1, (*flow.begin(), ClearBook("NONE"))
-    raw_entries = []
-    while sequence <= VENUE_COMMANDS:
-        raw_entries.append(raw_entry(now, sequence, commands))
-        machine.apply(machine.index + 1, raw_entries[-1])
-        sequence += len(commands)
-        now = flow.next_time(machine.exchange)
-        commands = flow.next_commands(now, machine.exchange)
-    return Log("venue", flow.closed_orders_kept, tuple(raw_entries))
-
-
-def logs() -> Iterator[Log]:
-    yield from map(dense_log, DENSE_SEEDS)
-    yield flow_log()
-    yield keys_log()
-    yield level_2_log()
-    yield money_log()
-    yield lists_log()
-    yield sessions_log()
-    yield venue_log()
+def keep(drawn: Sequence[Log], golden: Path = GOLDEN) -> None:
+    """Replaces the logs that are not released, and their digests. The released ones stay as they are."""
+    assert not any(is_released(log.name) for log in drawn), "the logs of a released feature level must not change"
+    digests = golden / KEPT.name
+    released = [line for line in digests.read_text().splitlines(keepends=True) if is_released(line.split()[0])]
+    for name in log_names(golden):
+        if not is_released(name):
+            _file_of(name, golden).unlink()
+    for log in drawn:
+        _file_of(log.name, golden).write_bytes(lzma.compress(encode_item([log.closed_orders_kept, log.raw_entries])))
+    digests.write_text("".join([*released, *map(lines_of, drawn)]))
 
 
 def events_of(executions: Iterable[Execution]) -> list[Event]:
@@ -245,12 +119,13 @@ def digest_of_log(log: Log) -> str:
     return blake2b(b"".join(log.raw_entries), digest_size=32).hexdigest()
 
 
-def report() -> str:
+def lines_of(log: Log) -> str:
     """A line for each digest: whose log, of what, and the digest."""
-    lines = []
-    for log in logs():
-        lines += [f"{log.name} {name} {digest}\n" for name, digest in digests_of(log)._asdict().items()]
-    return "".join(lines)
+    return "".join(f"{log.name} {name} {digest}\n" for name, digest in digests_of(log)._asdict().items())
+
+
+def report() -> str:
+    return "".join(map(lines_of, logs()))
 
 
 # The command.
@@ -290,7 +165,7 @@ def run(*command: str) -> str:
 def compare(interpreters: Sequence[str]) -> bool:
     """Print what each makes of the logs; True if all made the same as is kept."""
     kept = KEPT.read_text()
-    table = Table(title=f"{len(DENSE_SEEDS) + 1} logs", title_justify="left")
+    table = Table(title=f"{len(log_names())} logs", title_justify="left")
     for header in ("Python", *Digests._fields, "as kept"):
         table.add_column(header, overflow="fold")
     same = True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from itertools import islice
@@ -29,31 +30,38 @@ from raftbook.state_machine import StateMachine
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import decode_command, decode_entry, encode_entry, split_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
+from raftbook.vocabulary.commands import DivisibleEntry
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.engine.determinism import (
-    DENSE_SEEDS,
+    GOLDEN,
     KEPT,
     ORIGIN,
     PROJECT_ROOT,
     SUBPROCESS_TIMEOUT_S,
-    dense_log,
     digest_of_log,
     digests_of,
     events_of,
-    flow_log,
+    is_released,
+    keep,
+    lines_of,
+    log_names,
     logs,
-    report,
     state_machine,
 )
+from tests.engine.drawn_logs import drawn_logs, venue_log
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.side_by_side import names_of
+from tests.support.releases import RELEASED_LEVEL
 
-LOG_NAMES = (*(f"dense-{seed}" for seed in DENSE_SEEDS), "flow", "keys", "level-2", "lists", "sessions", "venue")
+LOG_NAMES = log_names()
 
 pytestmark = pytest.mark.xdist_group("determinism")
 
 
 @pytest.fixture(scope="module")
-def all_logs():
+def all_logs(request):
+    if request.config.getoption("--rewrite") and NEWEST_LEVEL > RELEASED_LEVEL:
+        keep(drawn_logs())
     return {log.name: log for log in logs()}
 
 
@@ -63,15 +71,42 @@ def expected(all_logs):
     return {name: digests_of(log) for name, log in all_logs.items()}
 
 
-def test_the_digests_are_those_that_are_kept(request):
-    found = report()
-    if request.config.getoption("--rewrite"):
-        KEPT.write_text(found)
-    kept = KEPT.read_text()
-    assert found.splitlines() == kept.splitlines(), (
-        "the flows draw other commands, or the engine answers them in another way; if that is meant, "
-        "`pytest --rewrite tests/engine/test_determinism.py` keeps the new digests"
+def changed(logs) -> list[str]:
+    """The names of the logs whose digests are not those that are kept."""
+    kept = "\n" + KEPT.read_text()
+    return [log.name for log in logs if "\n" + lines_of(log) not in kept]
+
+
+def test_the_logs_of_released_levels_keep_their_digests(all_logs):
+    assert not changed(log for log in all_logs.values() if is_released(log.name)), (
+        "the code is wrong: it changes the events or the state of logs that a release has written, so its nodes would "
+        "diverge from those of that release. No option rewrites these digests. Put the change behind a new feature "
+        'level; see "Add state" in docs/contributing.md'
     )
+
+
+def test_the_logs_of_the_newest_level_have_the_digests_that_are_kept(all_logs):
+    advice = "`pytest --rewrite tests/engine/test_determinism.py` writes them, until that level is released"
+    assert f"level-{NEWEST_LEVEL}-work" in all_logs, f"feature level {NEWEST_LEVEL} has no logs yet; {advice}"
+    assert not changed(log for log in all_logs.values() if not is_released(log.name)), (
+        f"the digests of feature level {NEWEST_LEVEL} have changed; if that is meant, {advice}"
+    )
+
+
+def test_rewriting_touches_only_the_logs_that_are_not_released(tmp_path):
+    golden = shutil.copytree(GOLDEN, tmp_path / "golden")
+    digests = golden / KEPT.name
+    digests.write_text(KEPT.read_text().replace("dense-1 state ", "dense-1 state 00"))  # As if the engine had changed.
+    released = [line for line in digests.read_text().splitlines() if is_released(line.split()[0])]
+    new = next(logs())._replace(name=f"level-{RELEASED_LEVEL + 1}-new")
+
+    keep([new], golden)
+
+    assert digests.read_text().splitlines() == released + lines_of(new).splitlines()
+    assert list(logs(golden)) == [*(log for log in logs() if is_released(log.name)), new]
+    for name in ("dense-1", "level-2", f"level-{RELEASED_LEVEL}-work"):
+        with pytest.raises(AssertionError, match="must not change"):
+            keep([new._replace(name=name)], golden)
 
 
 @pytest.mark.parametrize(
@@ -100,7 +135,7 @@ def test_restored_at_any_point_it_goes_on_as_if_nothing_had_been(all_logs, expec
     restored = 0
     for index, raw in enumerate(log.raw_entries, 1):
         machine.apply(index, raw)
-        if numbers.random() < 0.05:
+        if numbers.random() < max(0.05, 8 / len(log.raw_entries)):
             machine = StateMachine.from_snapshot(machine.to_snapshot())
             restored += 1
     assert restored > 0
@@ -116,7 +151,7 @@ def test_decoded_and_encoded_again_it_is_the_same_log(all_logs, expected, name):
     for index, raw in enumerate(log.raw_entries, 1):
         timestamp, runs = split_entry(raw)
         runs = [run._replace(raw_commands=tuple(map(encoded_again, run.raw_commands))) for run in runs]
-        again.append(encode_entry(timestamp, runs))
+        again.append(encode_entry(timestamp, runs, is_divisible=isinstance(decode_entry(raw), DivisibleEntry)))
         # What was never bytes must come to the same as what was.
         entry, level = decode_entry(again[-1]), machine.exchange.feature_level
         objects = [run._replace(commands=[at_level(command, level) for command in run.commands]) for run in entry.runs]
@@ -158,9 +193,7 @@ def test_the_logs_hold_everything_there_is(all_logs):
 
 
 def test_the_same_seed_draws_the_same_log():
-    assert dense_log(1) == dense_log(1)
-    assert flow_log() == flow_log()
-    assert dense_log(1).raw_entries != dense_log(2).raw_entries
+    assert venue_log() == venue_log()
 
 
 class TestBatches:

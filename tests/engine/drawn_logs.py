@@ -1,0 +1,99 @@
+"""Draws the logs of the newest feature level. `pytest --rewrite` keeps them in golden/ until that level is released."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+from raftbook.engine import ClearBook, RaiseLevel
+from raftbook.vocabulary import encode_entry, split_entry
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
+from tests.engine.determinism import ORIGIN, Log, raw_entry, state_machine
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
+from tests.engine.node_flow import NodeFlow
+from tests.engine.script_commands import parse_command
+from tests.engine.session_flow import SessionFlow
+from tests.engine.venue_flow import VenueFlow
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raftbook.vocabulary.commands import LoggedCommand
+
+COMMANDS = 400
+
+
+class Writer:
+    """Writes a log as a leader does: it repeats an entry that was cut, and adds empty ones while work is left."""
+
+    def __init__(self, closed_orders_kept: int, now: int) -> None:
+        self._closed_orders_kept = closed_orders_kept
+        self._machine = state_machine(closed_orders_kept)
+        self._raw_entries: list[bytes] = []
+        self.exchange = self._machine.exchange
+        self.count = 0
+        self.write(now, [RaiseLevel(NEWEST_LEVEL)])
+
+    def write(self, now: int, commands: Sequence[LoggedCommand]) -> None:
+        raw = encode_entry(*split_entry(raw_entry(now, self.count + 1, commands)), is_divisible=self.count > 0)
+        self.count += len(commands)
+        self._apply(raw)
+        while self.exchange.watermarks.get(ORIGIN, 0) < self.count:
+            self._apply(raw)
+
+    def finish_work(self, now: int) -> None:
+        while (due := self.exchange.next_expiry) is not None and due <= now:
+            self.write(now, ())
+
+    def _apply(self, raw: bytes) -> None:
+        self._raw_entries.append(raw)
+        self._machine.apply(len(self._raw_entries), raw)
+
+    def log(self, subject: str) -> Log:
+        return Log(f"level-{NEWEST_LEVEL}-{subject}", self._closed_orders_kept, tuple(self._raw_entries))
+
+
+def sessions_log() -> Log:
+    """Lists, money and nodes. Most orders come through sessions."""
+    flow, money = ListFlow(Random(1)), ListMoneyFlow(Random(1), 0.15, 1)
+    sessions, nodes = SessionFlow(Random(1)), NodeFlow(Random(1), share=0.2)
+    now = flow.first_moment
+    writer = Writer(flow.closed_orders_kept, now)
+    writer.write(now, (*money.begin(flow.instruments()), *sessions.begin()))
+    exchange = writer.exchange
+    while writer.count < 2 * COMMANDS:
+        now += flow.elapsed(now) + sessions.elapsed()
+        commands = (*money.ordered(flow.commands(now, exchange.orders(), exchange.statuses)), *money.commands(now))
+        writer.write(now, (*sessions.around(now, commands, exchange.sessions), *nodes.commands(now)))
+    return writer.log("sessions")
+
+
+def venue_log() -> Log:
+    """Schedules and contracts."""
+    flow = VenueFlow(Random(1), NEWEST_LEVEL)
+    writer = Writer(flow.closed_orders_kept, flow.first_moment)
+    writer.write(flow.first_moment, (*flow.begin(), ClearBook("NONE")))
+    while writer.count < COMMANDS:
+        now = flow.next_time(writer.exchange)
+        writer.write(now, flow.next_commands(now, writer.exchange))
+    return writer.log("venue")
+
+
+def work_log() -> Log:
+    """A large sweep, a cascade of stops and the block of an account, with other orders right after each of them."""
+    writer = Writer(CLOSED_ORDERS_KEPT, 1)
+    for lines in (
+        ["instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"],
+        [f"maker{number % 2} buy 100 ACME @ {100 - number % 5} display=1 id=m{number}" for number in range(70)],
+        [f"holder sell 1 ACME stop=99 id=s{number}" for number in range(1_200)],
+        ["seller sell 4200 ACME @ 90 id=sweep", "buyer buy 5 ACME @ 101 id=b1"],
+        [f"quoter sell 1 ACME @ {200 + number % 7} id=q{number}" for number in range(2_600)],
+        ["block quoter", "buyer buy 5 ACME @ 206 id=b2"],
+    ):
+        writer.write(1, [parse_command(line) for line in lines])
+        writer.finish_work(1)
+    return writer.log("work")
+
+
+def drawn_logs() -> list[Log]:
+    return [sessions_log(), venue_log(), work_log()]
