@@ -88,7 +88,7 @@ def work_log() -> Log:
         [f"holder sell 1 ACME stop=99 id=s{number}" for number in range(1_200)],
         ["seller sell 4200 ACME @ 90 id=sweep", "buyer buy 5 ACME @ 101 id=b1"],
         [f"quoter sell 1 ACME @ {200 + number % 7} id=q{number}" for number in range(2_600)],
-        ["block quoter", "buyer buy 5 ACME @ 206 id=b2"],
+        ["block quoter", "buyer buy 5 ACME @ 200 id=b2"],
     ):
         writer.write(1, [parse_command(line) for line in lines])
         writer.finish_work(1)
