@@ -76,16 +76,6 @@ def latest_client_order_ids(state: State, account: str, count: int) -> list[str]
     return [order.client_order_id.decode() for order in latest]
 
 
-def has_ending_orders(state: State, account: str, symbol: str) -> bool:
-    """Whether a mass cancel has hit orders of the account in this instrument that still wait for their events."""
-    in_book = state.exchange.registry.in_book(account, symbol)
-    left: int = in_book.count
-    for group in in_book.groups:
-        count: int = group.count
-        left -= count
-    return left != 0
-
-
 # --- Lists ------------------------------------------------------------------------------------------------------------
 
 

@@ -632,7 +632,7 @@ class SessionRequest(NamedTuple):
 
     `next_incoming` is the number after that of the client's message. `name` is the name of the request. A cancel or
     replace gives it to the order, and is refused if the order differs in one of the terms from `symbol` on.
-    `canceled_before` counts the orders that the node has canceled one by one, before a large CancelAll.
+    Only old logs have `canceled_before`: how many orders a node had canceled one by one before a large CancelAll.
     """
 
     session_id: Count

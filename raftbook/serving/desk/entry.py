@@ -1,10 +1,10 @@
 """How commands enter a node, from any door.
 
-    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ a large mass cancel? ──▶ key still valid? ──▶ intake
+    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ key still valid? ──▶ intake
 
 An `OrderEntry` takes these steps for commands that are answered one by one. Each connection has one, and all requests
 with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
-or if it may have to wait before it is entered, which would hold up the others.
+or if it must wait until the node has joined, which would hold up the others.
 """
 
 from __future__ import annotations
@@ -17,27 +17,16 @@ from typing import Final, cast, final
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
-from raftbook.serving.desk.mass_cancels import cancel_before, with_canceled
 from raftbook.serving.desk.request import Answer, Request, refused
 from raftbook.serving.desk.service import Service
 from raftbook.serving.server.formats.problems import draining_problem
-from raftbook.vocabulary.commands import CancelAll, ClearBook, Command
-from raftbook.vocabulary.events import OrderEvent
+from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.readers.encoded_orders import Submission
 
 PART: Final = 1_000
 """How many commands of one request are entered at a time."""
-DEFINITE_S: Final = 1.0
-"""The least time to wait for the report of a `cancel_all` whose orders are already canceled."""
 
 _NEVER: Final = float("inf")
-_CancelAll: Final = CancelAll
-_ClearBook: Final = ClearBook
-
-
-def _is_mass_cancel(command: object) -> bool:
-    return type(command) is _CancelAll or type(command) is _ClearBook
 
 
 def check_not_draining(service: Service) -> None:
@@ -45,33 +34,13 @@ def check_not_draining(service: Service) -> None:
         raise draining_problem()
 
 
-async def _prepare(
-    service: Service, caller: Caller, commands: Sequence[Submission], wait_s: float, when_joined: Callable[[], None]
-) -> tuple[float, dict[int, tuple[OrderEvent, ...]]]:
-    """Waits until the node has joined, and cancels most orders of each mass cancel at the start of `commands`.
-
-    Returns the time of the loop until which to wait for reports, and the canceled orders by the place of their command.
-    A mass cancel after another command must wait for it, since that may trade with the orders, or change them.
-    """
-    clock = asyncio.get_running_loop().time
-    until = clock() + wait_s
+async def _wait_joined(service: Service, caller: Caller, wait_s: float) -> float:
+    """Waits until the node has joined. Returns the time of the loop until which to wait for reports."""
+    until = asyncio.get_running_loop().time() + wait_s
     if not service.has_joined:
         await service.wait_joined(timeout_s=wait_s)
     caller.check_current()
-    when_joined()
-    canceled = {}
-    prepared = set()
-    for place, command in enumerate(commands):
-        if not isinstance(command, CancelAll) and not isinstance(command, ClearBook):
-            break
-        whose = command.account if isinstance(command, CancelAll) else f"book {command.symbol}"
-        if whose not in prepared and (events := await cancel_before(service, command, wait_s)):
-            canceled[place] = events
-        prepared.add(whose)
-    if canceled:
-        caller.check_current()
-        until = max(until, clock() + DEFINITE_S)
-    return until, canceled
+    return until
 
 
 async def _submit_together(
@@ -82,7 +51,8 @@ async def _submit_together(
     But a client that does not wait asks for the reports by consecutive numbers, so its commands are entered together.
     """
     check_not_draining(service)
-    until, canceled = await _prepare(service, caller, commands, wait_s, when_joined)
+    until = await _wait_joined(service, caller, wait_s)
+    when_joined()
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
     while len(reports) < len(commands):
@@ -97,8 +67,6 @@ async def _submit_together(
                 f"the first {len(reports)} commands were taken, and the others were not: {error}; submit the others "
                 "again"
             ) from error
-    for place, events in canceled.items():
-        reports[place] = with_canceled(reports[place], events)
     return reports
 
 
@@ -132,8 +100,8 @@ class OrderEntry:
         self._caller = caller
         self._answer = answer
         self._arrived: list[Request] = []
-        """Commands that go to the node in this turn, or after the first of them is prepared."""
-        self._preparing: asyncio.Task[None] | None = None
+        """Commands that go to the node in this turn, or when the node has joined."""
+        self._joining: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """By first sequence: those of which some wait for their answers."""
         self._waiting_count = 0
@@ -154,8 +122,8 @@ class OrderEntry:
         """Returns when the node has all commands. They get no answer."""
         self._answer = _nothing
         self.hand_over()
-        while self._preparing is not None:
-            await self._preparing
+        while self._joining is not None:
+            await self._joining
         self._alarm.cancel()
         for first_sequence in self._entered:
             self._service.stop_waiting(first_sequence)
@@ -164,38 +132,29 @@ class OrderEntry:
         self._reported.clear()
 
     def hand_over(self) -> None:
-        """Enters the commands before the first one that may have to wait, and begins to prepare that one."""
-        if self._preparing is not None or not self._arrived:
+        """Enters the commands that have arrived. If the node has not joined yet, each waits for that in turn."""
+        if self._joining is not None or not self._arrived:
             return
+        if not self._service.has_joined and not self._service.draining:
+            self._joining = asyncio.create_task(self._enter_first_when_joined())
+            return
+        arrived, self._arrived = self._arrived, []
         if self._service.draining:
-            arrived, self._arrived = self._arrived, []
             self._answer(refused(arrived, draining_problem()))
-            return
-        ready_count = 0
-        if self._service.has_joined:
-            for request in self._arrived:
-                if _is_mass_cancel(request.command):
-                    break
-                ready_count += 1
-        ready, self._arrived = self._arrived[:ready_count], self._arrived[ready_count:]
-        if ready:
-            self._enter(ready)
-        if self._arrived:
-            self._preparing = asyncio.create_task(self._prepare_first())
+        else:
+            self._enter(arrived)
 
-    async def _prepare_first(self) -> None:
+    async def _enter_first_when_joined(self) -> None:
         request = self._arrived[0]
         try:
-            caller = request.caller or self._caller
-            until, canceled = await _prepare(self._service, caller, [request.command], request.wait_s, _nothing)
+            until = await _wait_joined(self._service, request.caller or self._caller, request.wait_s)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._answer(refused([request], error))
         else:
-            request.canceled = canceled.get(0, ())
             request.wait_s = until - asyncio.get_running_loop().time()
             self._enter([request])
         del self._arrived[0]
-        self._preparing = None
+        self._joining = None
         self.hand_over()
 
     def _enter(self, requests: list[Request]) -> None:
@@ -249,7 +208,7 @@ class OrderEntry:
                 if report.execution is None:
                     request.problem = NotHeldError.of_report(report.origin, report.sequence)
                 else:
-                    request.report = with_canceled(report, request.canceled) if request.canceled else report
+                    request.report = report
                 answered.append(request)
         if answered:
             self._answer(answered)
@@ -319,14 +278,13 @@ class RequestEntry:
     ) -> Sequence[Report]:
         """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
 
-        If a `cancel_all` cancels very many orders, this takes some time, whatever `wait_s` is. `when_joined` is called
-        before the first command is entered, when the node has the state of the cluster.
+        `when_joined` is called before the first command is entered, when the node has the state of the cluster.
         """
         for command in commands:
             caller.check_command(command)
             caller.count_orders(command)
         caller.has_submitted = True
-        if len(commands) != 1 or _is_mass_cancel(commands[0]) or not self._service.has_joined:
+        if len(commands) != 1 or not self._service.has_joined:
             self._shared.hand_over()  # Earlier requests go first.
             return await _submit_together(self._service, caller, commands, wait_s, when_joined)
         when_joined()

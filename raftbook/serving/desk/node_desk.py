@@ -29,21 +29,18 @@ from raftbook.serving.desk.entry import OrderEntry, RequestEntry, check_not_drai
 from raftbook.serving.desk.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.serving.desk.feeds.staleness import StaleNotices
 from raftbook.serving.desk.keys import ClusterKeys
-from raftbook.serving.desk.mass_cancels import cancel_before, is_large
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.desk.request import Request, random_client_order_id
 from raftbook.serving.desk.service import Service
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionRequest, SessionStep, SetSchedule
-from raftbook.vocabulary.events import OrderEvent, SessionRejection
+from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionStep, SetSchedule
+from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
-_LOOK_AGAIN_S: Final = 0.02
-"""How often a session asks whether most orders of its mass cancel are canceled."""
 _CONTROL_S: Final = 2
 """How long an administrator's command for a session is valid. It is short, since the session may change meanwhile."""
 
@@ -184,8 +181,6 @@ class NodeVisit(Visit):
         self._service = service
         self._entry = OrderEntry(service, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
-        self._canceling: asyncio.Task[tuple[OrderEvent, ...]] | None = None
-        """Cancels most orders of the mass cancel that a session waits to enter."""
 
     # Commands.
 
@@ -215,13 +210,10 @@ class NodeVisit(Visit):
         self._desk.stale_notices.closed(self.client.outlet)
         self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
         await self._entry.close()
-        if self._canceling is not None:
-            await self._canceling
 
     async def _cancel_all(self, command: CancelAll) -> None:
         for pause_s in _PAUSES_S:
             await asyncio.sleep(pause_s)
-            await cancel_before(self._service, command, 0.0)
             with contextlib.suppress(BusyError):
                 await self._service.submit([command], wait_s=0.0)
                 return
@@ -233,7 +225,7 @@ class NodeVisit(Visit):
         return outstanding < self._limits.max_outstanding_per_connection
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
-        """Enters the steps up to a mass cancel, which enters alone. Returns their sequences.
+        """Enters all steps or none. Returns their sequences.
 
         Their requests have been counted, each as one.
 
@@ -241,32 +233,15 @@ class NodeVisit(Visit):
             BusyError, StorageFullError: call again later, with the same first step.
             ProblemError: the caller may not send a request.
         """
-        mass_cancels = [at for at, (_, request) in enumerate(steps) if type(request) is CancelAll]
-        steps = steps[: max(1, mass_cancels[0])] if mass_cancels else steps
-        requests = [request for _, request in steps if request is not None]
-        checked = [] if self.caller.is_unrestricted else requests
+        checked = [] if self.caller.is_unrestricted else [request for _, request in steps if request is not None]
         if checked:
             self.caller.check_current()
         for command in checked:
             self.caller.check_command(command)
-        step, request = steps[0]
-        if isinstance(request, CancelAll) and isinstance(step, SessionRequest):
-            steps = [(step._replace(canceled_before=self._canceled_before(request) or None), request)]
         first_sequence = self._service.enter_for_session(account, steps)
-        if requests:
-            self._canceling = None
         for command in checked:
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))
-
-    def _canceled_before(self, command: CancelAll) -> int:
-        if self._canceling is None:
-            if not is_large(self._service, command):
-                return 0
-            self._canceling = asyncio.create_task(cancel_before(self._service, command, 0.0))
-        if not self._canceling.done():
-            raise BusyError("most orders are canceled one by one first", _LOOK_AGAIN_S)
-        return len(self._canceling.result())
 
     # Feeds.
 

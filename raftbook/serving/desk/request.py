@@ -12,7 +12,6 @@ from raftbook.errors import RaftbookError
 from raftbook.formats.json import Json
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.server.formats.problems import unexpected
-from raftbook.vocabulary.events import OrderEvent
 from raftbook.vocabulary.execution import Report
 
 SUBMISSION_WAIT_S: Final = 6.0
@@ -28,7 +27,7 @@ class Request:
     The answer is either `report` or `problem`. After `wait_s`, the report says `pending`.
     """
 
-    __slots__ = ("caller", "canceled", "command", "label", "problem", "report", "wait_s")
+    __slots__ = ("caller", "command", "label", "problem", "report", "wait_s")
 
     def __init__(self, command: Any, wait_s: float, label: object) -> None:
         self.command = command
@@ -36,8 +35,6 @@ class Request:
         self.label = label
         self.caller: Caller | None = None
         """Set it if the command came with a key of its own, and was counted as a request. Else it is the visit's."""
-        self.canceled: tuple[OrderEvent, ...] = ()
-        """The orders that were canceled before a `cancel_all`, for its report."""
         self.report: Report | Json | None = None
         """Write it with `Visit.writer`, which leaves out what the caller may not see. A shard's report is JSON."""
         self.problem: RaftbookError | None = None

@@ -11,7 +11,6 @@ from functools import partial
 import pytest
 
 from raftbook.formats.json import command_from_json, dumps
-from raftbook.serving.desk.mass_cancels import AT_ONCE
 from raftbook.vocabulary.commands import RevokeKey
 from tests.binance.ws_client import WsClient
 from tests.serving.doors.traders import (
@@ -163,12 +162,12 @@ async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_
         assert orders_of(service) == 1
 
 
-async def test_a_large_mass_cancel_takes_several_entries_and_its_answer_has_every_order(enter):
+async def test_a_large_mass_cancel_is_one_command_and_its_answer_has_every_order(enter):
     async with enter() as (service, door):
-        await buy_behind_the_doors(service, range(AT_ONCE + 10))
-        index = service.state.index
-        assert (await door.cancel_all(), orders_of(service)) == (AT_ONCE + 10, 0)
-        assert service.state.index > index + 1
+        await buy_behind_the_doors(service, range(300))
+        sequence = service.taken
+        assert (await door.cancel_all(), orders_of(service)) == (300, 0)
+        assert service.taken < sequence + 10
 
 
 # --- Lists ------------------------------------------------------------------------------------------------------------

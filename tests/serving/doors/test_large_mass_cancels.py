@@ -1,26 +1,17 @@
-"""Binance's and FIX's answers to a mass cancel of more orders than one entry ends."""
+"""Binance's and FIX's answers to a mass cancel of more orders than one entry ends at feature level 5."""
 
 from __future__ import annotations
 
 import re
 
-import pytest
-
-from raftbook.serving.desk import mass_cancels
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, refused
 from tests.engine.script_commands import parse_command
 from tests.support.fix_text import has
 from tests.support.fix_venue import Venue
-from tests.support.memory_node import MemoryNode, make_config
+from tests.support.memory_node import MemoryNode
 
 ORDERS = 1_100
-
-
-@pytest.fixture(params=["one by one first", "at once"])
-def _both_ways(request, monkeypatch):
-    if request.param == "at once":
-        monkeypatch.setattr(mass_cancels, "MOST_NAMED", 0)
 
 
 def fill(service):
@@ -28,49 +19,26 @@ def fill(service):
     service.execute(*(parse_command(f"alice buy 1 SPOT @ 10 id=a{number}") for number in range(ORDERS)))
 
 
-@pytest.mark.usefixtures("_both_ways")
-async def test_a_client_of_binance_gets_each_order_once_and_no_later_one(monkeypatch):
-    service = MemoryNode()
-    async with open_market(service) as http:
+async def test_a_client_of_binance_gets_each_order():
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service, 4) as http:
         fill(service)
-        service.execute(parse_command("alice oto SPOT id=list [buy 1 @ 10, sell @ 99]"))
-        submit = service.submit
-
-        async def submit_and_go_on(commands, *, wait_s):
-            reports = await submit(commands, wait_s=wait_s)
-            if len(commands) == 1:
-                service.execute(*map(parse_command, ("alice buy 1 SPOT @ 10 id=later", "alice cancel later")))
-            return reports
-
-        monkeypatch.setattr(service, "submit", submit_and_go_on)
-        *singles, of_list = done(await Trader(http, service, "alice").ask("DELETE", "openOrders", symbol="SPOT"))
+        singles = done(await Trader(http, service, "alice").ask("DELETE", "openOrders", symbol="SPOT"))
 
     assert [(one["origClientOrderId"], one["status"]) for one in singles] == [
         (f"a{number}", "CANCELED") for number in range(ORDERS)
     ]
-    assert [one["status"] for one in of_list["orderReports"]] == ["CANCELED", "CANCELED"]
-    assert service.state.exchange.order_by_client_id("alice", "later") is not None
     assert service.state.exchange.orders("alice") == []
 
 
-async def test_a_client_of_binance_gets_no_list_that_lacks_orders(monkeypatch):
-    monkeypatch.setattr(mass_cancels, "MOST_NAMED", 0)
-    service = MemoryNode(make_config(feed_events_kept=1))
-    async with open_market(service) as http:
+async def test_at_level_5_a_client_of_binance_gets_no_list_that_lacks_orders():
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service, 5) as http:
         fill(service)
-        submit = service.submit
-
-        async def submit_and_forget(commands, *, wait_s):
-            reports = await submit(commands, wait_s=wait_s)
-            service.execute(parse_command("alice buy 1 SPOT @ 10 id=later"))
-            return reports
-
-        monkeypatch.setattr(service, "submit", submit_and_forget)
         status, _, _ = refused(await Trader(http, service, "alice").ask("DELETE", "openOrders", symbol="SPOT"))
     assert status >= 500
 
 
-@pytest.mark.usefixtures("_both_ways")
 async def test_a_fix_client_gets_the_count_and_a_report_for_each_order():
     async with Venue() as venue:
         client = await venue.log_on(target="RAFTBOOK")

@@ -219,13 +219,13 @@ async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_
         await check(client, requests, *new, *["150=4"] * 7, "35=r|533=7", "11=h|150=0")
 
 
-async def test_a_large_mass_cancel_is_sliced_and_counts_all_orders():
+async def test_a_large_mass_cancel_is_one_command_and_counts_all_orders():
     async with Venue() as venue:
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
         venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
         client, taken = await venue.log_on(target="RAFTBOOK"), venue.node.taken
         await check(client, ["35=q|11=q|530=7", BUY.format("a")], "35=r|533=260", "150=0")
-        assert venue.node.taken > taken + 10
+        assert venue.node.taken < taken + 10
         assert len(venue.node.state.exchange.orders()) == 1
 
 

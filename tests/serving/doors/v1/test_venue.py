@@ -6,7 +6,6 @@ from decimal import Decimal
 
 from raftbook.formats.json import command_from_fields
 from raftbook.queries.contracts import Positions
-from raftbook.serving.desk.mass_cancels import AT_ONCE
 from raftbook.serving.doors.v1.venue import pages
 from raftbook.vocabulary.types import DAY_NS
 from tests.serving.doors.v1.conftest import open_market
@@ -169,17 +168,17 @@ async def test_a_trader_sees_only_its_own_positions(admin, alice):
     assert (await read(admin, "/v1/accounts"))[0]["key_ids"] == ["alice001", "both0001", "reader02"]
 
 
-async def test_a_large_book_is_cleared_in_parts_but_not_below_its_level():
+async def test_a_large_book_is_cleared_at_once_but_not_below_its_level():
     service = MemoryNode(is_upgraded=False)
     async with open_market(service) as http:
-        await enter(http, *({"op": "new", **order(f"a{n}", account=f"t{n % 2}")} for n in range(AT_ONCE + 2)))
+        await enter(http, *({"op": "new", **order(f"a{n}", account=f"t{n % 2}")} for n in range(300)))
         problem = (await http.delete("/v1/instruments/ACME/orders")).json()
         assert "raftbook cluster upgrade" in problem["detail"]
-        assert len(service.state.exchange.orders()) == AT_ONCE + 2
+        assert len(service.state.exchange.orders()) == 300
 
         service.execute(command_from_fields("raise_level", {"level": 4}))
         *canceled, last = (await http.delete("/v1/instruments/ACME/orders")).json()["events"]
-        assert [event["reason"] for event in canceled] == ["requested"] * 2 + ["book_cleared"] * AT_ONCE
-        assert (last["event"], last["canceled_count"]) == ("book_cleared", AT_ONCE + 2)
+        assert [event["reason"] for event in canceled] == ["book_cleared"] * 300
+        assert (last["event"], last["canceled_count"]) == ("book_cleared", 300)
         await http.post("/v1/instruments/ACME/limits", json={"max_quantity": "1"})
         assert (await http.post("/v1/orders", json=order("x", quantity="2"))).json()["code"] == "quantity_too_large"

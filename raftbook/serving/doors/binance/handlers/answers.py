@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 
-from raftbook.errors import NotReadyError, OutcomeUnknownError, RaftbookError
+from raftbook.errors import NotReadyError, OutcomeUnknownError
 from raftbook.formats.json import Json
-from raftbook.queries.orders import entered_terms, has_ending_orders, remembered_order
+from raftbook.queries.orders import entered_terms, remembered_order
 from raftbook.queries.venue import instruments_of
-from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.history.items import prevented_matches
 from raftbook.serving.desk.list_pasts import best_known_lists
 from raftbook.serving.desk.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.serving.doors.binance.common import list_shapes, shapes
-from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
+from raftbook.serving.doors.binance.common.calls import Call
 from raftbook.serving.doors.binance.common.keys import id_of_cancel
 from raftbook.serving.doors.binance.handlers.account import fills
 from raftbook.serving.server.formats.slices import Items
-from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
+from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, EventKind
+from raftbook.vocabulary.types import EventKind
 
 
 def reason_of_end(execution: Execution, order_id: int) -> str | None:
@@ -104,43 +102,3 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
         return {**document, "transactionTime": time // shapes.MILLISECOND_NS, "orderReports": reports}
 
     return Items([*groups.values()], write)
-
-
-async def all_cancels(call: Call, symbol: str, execution: Execution) -> AsyncIterator[Execution]:
-    """For a `cancel_all` of all the account's orders in one instrument: its own cancels, and the later ones.
-
-    A later result is `execution` with the time and the cancels of one entry. Call it as soon as the report has come.
-    Raises OutcomeUnknownError if this node cannot name them all.
-    """
-    desk, account = call.desk, call.known_signer.account
-    *named, last = execution.events
-    if not isinstance(last, MassCanceled) or last.canceled_count <= len(named):
-        yield execution
-        return
-    unknown = OutcomeUnknownError("none of the orders can trade any more, but this node cannot list them all")
-    entries, index = deque[FeedEntry](), execution.log_index - 1
-    while True:
-        feed = desk.reads.feed
-        if (newer := feed.entries_after(index)) is None:
-            raise unknown
-        entries += newer
-        index = feed.index
-        if not has_ending_orders(feed, account, symbol):
-            break
-        try:
-            await desk.catch_up(index + 1, is_linearizable=False, wait_s=TIMEOUT_S)
-        except RaftbookError as error:
-            raise unknown from error
-    yield execution
-    after, first_new_id = max(getattr(event, "sequence", None) or 0 for event in named), MAX_INTEGER
-    while entries:
-        entry, cancels = entries.popleft(), []
-        for event in entry.by_account.get(account, ()):
-            if isinstance(event, OrderEvent) and event.symbol == symbol and (event.sequence or 0) > after:
-                if event.kind is EventKind.ORDER_ACCEPTED and not event.duplicate:
-                    first_new_id = min(first_new_id, event.order.order_id)
-                elif event.kind is EventKind.ORDER_CANCELED and event.order.order_id < first_new_id:
-                    cancels.append(event)
-        if cancels:
-            yield execution.replaced(timestamp=entry.timestamp, events=tuple(cancels))
-        await desk.slices.turn()

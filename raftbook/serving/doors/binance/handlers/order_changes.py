@@ -5,9 +5,9 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from msgspec import Raw, msgpack
+from msgspec import Raw
 
-from raftbook.errors import RaftbookError
+from raftbook.errors import OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import Json
 from raftbook.queries import State
 from raftbook.queries.orders import entered_terms, remembered_list, remembered_order
@@ -32,7 +32,7 @@ from raftbook.serving.doors.binance.common.errors import (
     BinanceError,
     fault_of,
 )
-from raftbook.serving.doors.binance.handlers.answers import all_cancels, canceled_documents, reason_of_end
+from raftbook.serving.doors.binance.handlers.answers import canceled_documents, reason_of_end
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL, OF_MATCHING, below_level, check_order, new_order
 from raftbook.serving.doors.binance.handlers.order_reads import amendment_count, catch_up, find_order, named_order
 from raftbook.serving.doors.binance.handlers.orders import (
@@ -45,9 +45,9 @@ from raftbook.serving.doors.binance.handlers.orders import (
     read_cancel,
 )
 from raftbook.serving.doors.binance.rules.orders import check_amendment, check_replacement
-from raftbook.serving.server.formats.slices import Items, Packed
+from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
-from raftbook.vocabulary.events import OrderEvent, OrderState
+from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, Number, OrderStatus, Reason
 
@@ -80,14 +80,12 @@ async def _cancel(cancellation: Cancellation) -> Execution:
 async def cancel_all(call: Call) -> Items:
     instrument, signer = call.instrument(), call.known_signer
     execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
-    documents = Packed()
-    async for cancels in all_cancels(call, instrument.symbol, execution):
-        groups, write = await canceled_documents(call, cancels, None)
-        async for part in call.desk.slices.parts(groups):
-            documents.extend(msgpack.encode(write(group)) for group in part)
-    if not documents:
+    *canceled, last = execution.events
+    if isinstance(last, MassCanceled) and last.canceled_count > len(canceled):  # Only at feature level 5.
+        raise OutcomeUnknownError("none of the orders can trade any more, but this node cannot list them all")
+    if not canceled:
         raise BinanceError(NOT_CANCELED)
-    return Items(documents, msgpack.decode)
+    return await canceled_documents(call, execution, None)
 
 
 # --- Cancel and replace -----------------------------------------------------------------------------------------------

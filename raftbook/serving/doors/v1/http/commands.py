@@ -122,11 +122,8 @@ COMMAND_ENDPOINTS: Final = (
         """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
         mistake.
 
-        If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
-        The answer then waits for the report, whatever `wait` says.
-
-        The report counts all orders, and has their events. From feature level 5 on, it has only the first 1,000 events
-        if there are more than 10,000 orders, or if it follows another command in a batch. The feeds have all.""",
+        All orders end at once. The report has an event for each, and its last event counts them. At feature level 5,
+        it has the events of the first 1,000 only, and the feeds have the others.""",
         ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
     ),
     *_endpoints(
@@ -196,11 +193,8 @@ COMMAND_ENDPOINTS: Final = (
         "Market",
         """Cancels all orders of an instrument, of all accounts. Its status stays.
 
-        If there are more than 250 orders, most of them are canceled one by one first, with the reason `requested`.
-        The answer then waits for the report, whatever `wait` says.
-
-        The report counts all orders, and has their events. From feature level 5 on, it has only the first 1,000 events
-        if there are more than 10,000 orders, or if it follows another command in a batch. The feeds have all.""",
+        All orders end at once. The report has an event for each, and its last event counts them. At feature level 5,
+        it has the events of the first 1,000 only, and the feeds have the others.""",
         ("DELETE", "/v1/instruments/{symbol}/orders", VALID_FOR),
     ),
     *_endpoints(

@@ -7,7 +7,6 @@ import json
 import cbor2
 
 from raftbook.records.feed import AccountOrders
-from raftbook.serving.desk.mass_cancels import AT_ONCE
 from tests.support.sample_orders import bracket, order, sell
 
 
@@ -58,17 +57,6 @@ async def test_a_stop_that_trails_shows_its_trigger_price(http):
     assert (listed["trigger_price"], listed["trailing_percent"]) == ("114.00", "5")
     await trade("114")
     assert "trigger_price" not in (await http.get("/v1/orders/1")).json()
-
-
-async def test_a_large_mass_cancel_ends_each_list_with_one_cancel(http, service):
-    count = AT_ONCE // 3 + 3
-    await http.post("/v1/commands", json=[{"op": "new_list", **bracket(f"l{number}")} for number in range(count)])
-    index = service.state.index
-    *canceled, last = (await http.delete("/v1/orders", params={"account": "alice"})).json()["events"]
-    assert [event["order_id"] for event in canceled] == list(range(1, 3 * count + 1))
-    assert (last["canceled_count"], canceled[0]["reason"]) == (3 * count, "requested")
-    told = AccountOrders("alice").messages_after(service.feed, index)
-    assert {event["event"] for message in told for event in message["events"]} == {"order_canceled", "mass_canceled"}
 
 
 async def test_the_list_of_another_account_shows_in_no_feed_and_no_report(venue, alice, bob):
