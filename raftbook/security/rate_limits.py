@@ -91,14 +91,23 @@ class RequestLimit:
             return
         wait_s = self._limiter.take(name, self._clock())
         if wait_s > 0:
-            raise ProblemError(
-                429,
-                "rate_limited",
-                f"{self._kind} {name} sent more than {self._limiter.rate_per_s} requests in a second; nothing was "
-                "taken. Wait a moment and try again, send several commands in one request (POST /v1/commands), or ask "
-                "the operator to raise the limit in [limits]",
-                retry_after_s=wait_s,
-            )
+            raise self._refusal(name, wait_s)
+
+    def check_not_overdrawn(self, name: str) -> None:
+        """Raises a 429 problem if `name` has used more than its limit, which only `charge` can do."""
+        too_many = self.used(name) - self.requests_per_s
+        if too_many > 0:
+            raise self._refusal(name, (too_many + 1) / self.requests_per_s)
+
+    def _refusal(self, name: str, wait_s: float) -> ProblemError:
+        return ProblemError(
+            429,
+            "rate_limited",
+            f"{self._kind} {name} sent more than {self._limiter.rate_per_s} requests in a second; nothing was "
+            "taken. Wait a moment and try again, send several commands in one request (POST /v1/commands), or ask "
+            "the operator to raise the limit in [limits]",
+            retry_after_s=wait_s,
+        )
 
     def charge(self, name: str, count: int) -> None:
         """Counts `count` requests of `name`, even beyond the limit."""

@@ -248,21 +248,21 @@ class MemoryNode(NodeService):
     @property
     def taken(self) -> int:
         """How many commands the node has taken since it started."""
-        return self._member.intake.last_sequence
+        return self._member.intake.last_sequence + self._member.batches.waiting.last_sequence
 
     async def has_taken(self, count: int) -> None:
         async with asyncio.timeout(60):
             while self.taken < count:  # noqa: ASYNC110 (no event tells it)
                 await asyncio.sleep(0.001)
 
-    def _take(self, commands, encoded) -> int:
+    def _take(self, commands, encoded, batch_of=None) -> int:
         intake = self._member.intake
         limits = intake._limits
         if self.busy_answers > 0:
             self.busy_answers -= 1
             intake._limits = limits._replace(max_items=0)
         try:
-            first_sequence = super()._take(commands, encoded)
+            first_sequence = super()._take(commands, encoded, batch_of)
         finally:
             intake._limits = limits
         self.cluster_nodes.passed_ns += self.entry_takes_ns

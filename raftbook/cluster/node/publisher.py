@@ -214,6 +214,10 @@ class Publisher:
                 raise NotHeldError.of_report(report.origin, report.sequence)
         return reports
 
+    async def wait_for_sequence(self, origin: str, sequence: int, timeout_s: float) -> bool:
+        """Waits for a submission that is not executed yet. Returns whether it was executed in time."""
+        return await self._wait(origin, sequence, sequence + 1, timeout_s) is not None
+
     async def wait_for_index(self, index: int, *, applied_index: int, timeout_s: float) -> None:
         """Returns when the log is applied up to `index`. Raises NotReadyError after `timeout_s`."""
         if index <= applied_index:

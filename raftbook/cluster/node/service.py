@@ -70,6 +70,7 @@ from raftbook.cluster.replication.network.settings import differences
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Batch
 from raftbook.errors import (
+    BusyError,
     LogConflictError,
     NoQuorumError,
     NotHeldError,
@@ -253,7 +254,8 @@ class NodeService:
     async def settle(self, *, timeout_s: float) -> None:
         """Returns when all that was entered here is executed, or after `timeout_s`; when nothing more can be."""
         deadline = self.clock() + timeout_s
-        while self._member.intake.holds_own and self.clock() < deadline:  # noqa: ASYNC110 (no event tells it)
+        intakes = (self._member.intake, self._member.batches.waiting)
+        while any(one.holds_own for one in intakes) and self.clock() < deadline:  # noqa: ASYNC110 (no event tells it)
             await asyncio.sleep(POLL_S)
 
     async def stop(self) -> None:
@@ -407,20 +409,45 @@ class NodeService:
         if exchange.watermarks:
             check_level(command, exchange.feature_level)
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:
-        """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`."""
+    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
+        """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
+
+        With the name of a client as `batch_of`, later commands may overtake them (batch_queue.py).
+        """
         began_at = self.clock()
         encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
         for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
             await asyncio.sleep(0)
             encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
-        first_sequence = self._take(commands, encoded)
-        reports = await self.submission(self._member.origin, first_sequence, len(commands), wait_s=wait_s)
+        first_sequence = self._take(commands, encoded, batch_of)
+        reports = await self.submission(self._origin_of(batch_of), first_sequence, len(commands), wait_s=wait_s)
         took_s = self.clock() - began_at
         log_answered(reports, took_s)
         if reports[-1].execution is not None:
             self._measurements.submit_to_report_s.observe(took_s, len(reports))
         return reports
+
+    def _origin_of(self, batch_of: str | None) -> str:
+        return self._member.origin if batch_of is None else self._member.batches.origin
+
+    def has_batch_of(self, client: str) -> bool:
+        """Whether a batch of this client is not executed yet, so that a new command would overtake it."""
+        return client in self._member.batches.last_of
+
+    async def wait_for_batch_of(self, client: str, *, timeout_s: float) -> None:
+        """Returns when the batches that this client has now are executed. Raises BusyError after `timeout_s`."""
+        if not await self._wait_for_batches(self._member.batches.last_of.get(client, 0), timeout_s):
+            raise BusyError(
+                f"an earlier batch of this client was not executed within {timeout_s:g} s, and later commands must "
+                "wait for it; nothing was taken, so try again"
+            )
+
+    async def _wait_for_batches(self, last_sequence: int, timeout_s: float) -> bool:
+        """Returns whether they were executed up to this sequence in time."""
+        origin = self._member.batches.origin
+        if last_sequence <= self._member.state.exchange.watermarks.get(origin, 0):
+            return True
+        return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
 
     def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
         """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
@@ -447,13 +474,15 @@ class NodeService:
         """Nobody waits any more for the reports of the `enter` that returned this sequence."""
         self._publisher.stop_listening(self._member.origin, first_sequence)
 
-    def _take(self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]]) -> int:
+    def _take(
+        self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]], batch_of: str | None = None
+    ) -> int:
         try:
-            first_sequence = self._member.submit_encoded(encoded)
+            first_sequence = self._member.submit_encoded(encoded, batch_of)
         except RaftbookError as error:
             log_refused(commands, error)
             raise
-        log_taken(self._member.origin, first_sequence, commands)
+        log_taken(self._origin_of(batch_of), first_sequence, commands)
         self._schedule_step()
         return first_sequence
 
@@ -473,13 +502,12 @@ class NodeService:
 
         Of other origins this node knows only what has come here, so their later sequences may be on their way.
         """
-        if origin == self._member.origin:
-            if last_sequence > self._member.intake.last_sequence:
-                last = self._member.intake.last_sequence
+        for own in (self._member.intake, self._member.batches.waiting):
+            if origin == own.origin and last_sequence > (last := own.last_sequence):
                 raise NotHeldError(
                     f"{origin} has made {last} submissions so far; number {last_sequence} does not exist yet"
                 )
-        elif origin.partition(".")[0] not in self.nodes.ids:
+        if origin != self._member.origin and origin.partition(".")[0] not in self.nodes.ids:
             raise NotHeldError(f"{origin} is not an origin of this cluster; copy it from the report of the submission")
 
     async def wait_applied(self, index: int, *, timeout_s: float) -> None:
@@ -489,12 +517,15 @@ class NodeService:
     async def barrier(self, *, timeout_s: float) -> None:
         """Returns when all that was ordered before the call is applied here: a tick goes through the log.
 
+        The tick also follows all that this node has taken, so it waits for large batches.
+
         Raises:
             NoQuorumError: it did not get through in `timeout_s`.
             StorageFullError: as in `submit`.
         """
-        (report,) = await self.submit([Tick()], wait_s=timeout_s)
-        if report.execution is None:
+        deadline = self._loop.time() + timeout_s
+        is_done = await self._wait_for_batches(self._member.batches.waiting.last_sequence, timeout_s)
+        if not is_done or (await self.submit([Tick()], wait_s=deadline - self._loop.time()))[0].execution is None:
             leader = self._member.raft.leader
             reason = f"leader {leader} did not confirm it" if leader else "there is no leader"
             raise NoQuorumError(
@@ -519,7 +550,7 @@ class NodeService:
             cluster=self.config.cluster.name,
             **self._member.status._asdict(),
             digest=self.state.chain_digest.hex(),
-            intake_items=len(self._member.intake),
+            intake_items=len(self._member.intake) + self._member.batches.held_back,
             connected_peers=self._transport.connected,
             ready=self.ready,
             draining=self.draining,

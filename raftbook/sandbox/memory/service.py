@@ -127,7 +127,13 @@ class MemoryService:
         if isinstance(command, _OF_THE_CLUSTER):
             raise NotEnabledError("an exchange in memory has the newest feature level and no nodes; use a cluster")
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:  # noqa: ARG002
+    def has_batch_of(self, _client: str, /) -> bool:
+        return False
+
+    async def wait_for_batch_of(self, _client: str, /, *, timeout_s: float) -> None:
+        """Each batch is executed at once."""
+
+    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:  # noqa: ARG002
         reports: list[Report] = []
         self.enter(commands, reports.extend)
         return reports

@@ -102,7 +102,7 @@ class SandboxService(NodeService):
             self._refill()
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
-        if any(run.origin == self.origin for run in result.runs):
+        if any(run.origin.startswith(self.origin) for run in result.runs):
             asyncio.get_running_loop().call_soon(self._refill)  # Before the answers, which may wake a program.
         super().executed(result, watermarks)
 
@@ -129,9 +129,9 @@ class SandboxService(NodeService):
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._refilled.wait(), WAIT_S)
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float) -> list[Report]:
+    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
         self._open_accounts(commands)
-        reports = await super().submit(commands, wait_s=wait_s)
+        reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of)
         self._note_refusals(reports)
         return reports
 

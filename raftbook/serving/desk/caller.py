@@ -91,6 +91,18 @@ class Caller:
             if self.record is not None:
                 self.rules.of_keys.charge(self.record.key_id, count)
 
+    def count_batch(self, size: int) -> None:
+        """Counts the commands of a request that was counted as one when it began to arrive.
+
+        A batch may overdraw the rate, unless another one has done so meanwhile. Otherwise a client could begin many
+        requests, and only then send their bodies.
+        """
+        if size > 1:
+            self.rules.of_addresses.check_not_overdrawn(self.address)
+            if self.record is not None:
+                self.rules.of_keys.check_not_overdrawn(self.record.key_id)
+            self.count_more(size - 1)
+
     def count_orders(self, command: object) -> None:
         """Call this for a command that was counted as one request. A list counts once for each of its orders."""
         if isinstance(command, NewList):

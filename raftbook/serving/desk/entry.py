@@ -1,10 +1,13 @@
 """How commands enter a node, from any door.
 
-    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ key still valid? ──▶ intake
+    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ own batch done? ──▶ key still valid? ──▶ intake
 
 An `OrderEntry` takes these steps for commands that are answered one by one. Each connection has one, and all requests
 with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
-or if it must wait until the node has joined, which would hold up the others.
+or if it must wait, which would hold up the others.
+
+Other clients may overtake a large batch that was answered with `pending`. Its own client may not, so its next commands
+wait here until the batch is executed.
 """
 
 from __future__ import annotations
@@ -14,10 +17,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast, final
 
-from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError, StorageFullError
+from raftbook.errors import NotHeldError, OutcomeUnknownError, RaftbookError
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
-from raftbook.serving.desk.request import Answer, Request, refused
+from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, Request, refused
 from raftbook.serving.desk.service import Service
 from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.vocabulary.commands import Command
@@ -34,11 +37,21 @@ def check_not_draining(service: Service) -> None:
         raise draining_problem()
 
 
-async def _wait_joined(service: Service, caller: Caller, wait_s: float) -> float:
-    """Waits until the node has joined. Returns the time of the loop until which to wait for reports."""
+def _must_wait(service: Service, caller: Caller) -> bool:
+    return not service.has_joined or service.has_batch_of(caller.name)
+
+
+async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, follows_batches: bool = True) -> float:
+    """Waits until the node has joined, and has executed the caller's batches. Raises RaftbookError.
+
+    Returns the time of the loop until which to wait for reports.
+    """
     until = asyncio.get_running_loop().time() + wait_s
     if not service.has_joined:
         await service.wait_joined(timeout_s=wait_s)
+    if follows_batches and service.has_batch_of(caller.name):
+        await service.wait_for_batch_of(caller.name, timeout_s=max(wait_s, SUBMISSION_WAIT_S))
+        check_not_draining(service)
     caller.check_current()
     return until
 
@@ -48,20 +61,24 @@ async def _submit_together(
 ) -> Sequence[Report]:
     """Very many commands are entered in parts, with commands of others between them.
 
-    But a client that does not wait asks for the reports by consecutive numbers, so its commands are entered together.
+    But a client that does not wait asks for the reports by consecutive numbers. So the node takes its commands
+    together, and lets them take turns afterwards (cluster/batch_queue.py).
     """
     check_not_draining(service)
-    until = await _wait_joined(service, caller, wait_s)
+    is_queued = wait_s == 0 and len(commands) > PART  # The queue keeps its batches in order.
+    until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_queued)
     when_joined()
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
     while len(reports) < len(commands):
         left_s = max(0.0, until - clock())
         size = PART if left_s and not service.draining else len(commands)
+        part = commands[len(reports) : len(reports) + size]
+        batch_of = caller.name if len(part) > PART else None
         try:
-            reports += await service.submit(commands[len(reports) : len(reports) + size], wait_s=left_s)
-        except (BusyError, StorageFullError) as error:
-            if not reports:
+            reports += await service.submit(part, wait_s=left_s, batch_of=batch_of)
+        except RaftbookError as error:
+            if not reports or isinstance(error, NotHeldError):  # That part was taken, but a snapshot has its reports.
                 raise
             raise OutcomeUnknownError(
                 f"the first {len(reports)} commands were taken, and the others were not: {error}; submit the others "
@@ -100,8 +117,8 @@ class OrderEntry:
         self._caller = caller
         self._answer = answer
         self._arrived: list[Request] = []
-        """Commands that go to the node in this turn, or when the node has joined."""
-        self._joining: asyncio.Task[None] | None = None
+        """Commands that go to the node in this turn, or when their wait is over."""
+        self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """By first sequence: those of which some wait for their answers."""
         self._waiting_count = 0
@@ -122,8 +139,8 @@ class OrderEntry:
         """Returns when the node has all commands. They get no answer."""
         self._answer = _nothing
         self.hand_over()
-        while self._joining is not None:
-            await self._joining
+        while self._holding is not None:
+            await self._holding
         self._alarm.cancel()
         for first_sequence in self._entered:
             self._service.stop_waiting(first_sequence)
@@ -132,11 +149,13 @@ class OrderEntry:
         self._reported.clear()
 
     def hand_over(self) -> None:
-        """Enters the commands that have arrived. If the node has not joined yet, each waits for that in turn."""
-        if self._joining is not None or not self._arrived:
+        """Enters the commands that have arrived, or lets them wait for their turn."""
+        if self._holding is not None or not self._arrived:
             return
-        if not self._service.has_joined and not self._service.draining:
-            self._joining = asyncio.create_task(self._enter_first_when_joined())
+        if not self._service.draining and _must_wait(self._service, self._caller):
+            # Until the node has joined, each command waits as long as it asks for. All wait for a batch together.
+            count = len(self._arrived) if self._service.has_joined else 1
+            self._holding = asyncio.create_task(self._enter_in_turn(self._arrived[:count]))
             return
         arrived, self._arrived = self._arrived, []
         if self._service.draining:
@@ -144,17 +163,19 @@ class OrderEntry:
         else:
             self._enter(arrived)
 
-    async def _enter_first_when_joined(self) -> None:
-        request = self._arrived[0]
+    async def _enter_in_turn(self, requests: list[Request]) -> None:
+        clock = asyncio.get_running_loop().time
+        began_at = clock()
         try:
-            until = await _wait_joined(self._service, request.caller or self._caller, request.wait_s)
+            await _wait_for_turn(self._service, self._caller, requests[0].wait_s)
         except Exception as error:  # noqa: BLE001 (it is the answer)
-            self._answer(refused([request], error))
+            self._answer(refused(requests, error))
         else:
-            request.wait_s = until - asyncio.get_running_loop().time()
-            self._enter([request])
-        del self._arrived[0]
-        self._joining = None
+            for request in requests:
+                request.wait_s -= clock() - began_at
+            self._enter(requests)
+        del self._arrived[: len(requests)]
+        self._holding = None
         self.hand_over()
 
     def _enter(self, requests: list[Request]) -> None:
@@ -284,7 +305,7 @@ class RequestEntry:
             caller.check_command(command)
             caller.count_orders(command)
         caller.has_submitted = True
-        if len(commands) != 1 or not self._service.has_joined:
+        if len(commands) != 1 or _must_wait(self._service, caller):
             self._shared.hand_over()  # Earlier requests go first.
             return await _submit_together(self._service, caller, commands, wait_s, when_joined)
         when_joined()

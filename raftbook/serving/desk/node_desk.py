@@ -31,7 +31,7 @@ from raftbook.serving.desk.feeds.staleness import StaleNotices
 from raftbook.serving.desk.keys import ClusterKeys
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.desk.report_warnings import ReportWarnings
-from raftbook.serving.desk.request import Request, random_client_order_id
+from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request, random_client_order_id
 from raftbook.serving.desk.service import Service
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionStep, SetSchedule
@@ -123,9 +123,9 @@ class NodeDesk(Desk):
     ) -> tuple[list[Command], dict[int, RaftbookError]]:
         """The commands of a batch that may be submitted, and the errors of the other elements by their places.
 
-        Each element counts as a request.
+        Each element counts as a request. Raises a 429 problem if other batches have overdrawn the caller's rate.
         """
-        caller.count_more(len(elements) - 1)
+        caller.count_batch(len(elements))
         allowed: list[Command] = []
         errors: dict[int, RaftbookError] = {}
         is_newest = self._service.state.exchange.feature_level == NEWEST_LEVEL
@@ -215,6 +215,7 @@ class NodeVisit(Visit):
         for pause_s in _PAUSES_S:
             await asyncio.sleep(pause_s)
             with contextlib.suppress(BusyError):
+                await self._service.wait_for_batch_of(self.caller.name, timeout_s=SUBMISSION_WAIT_S)
                 await self._service.submit([command], wait_s=0.0)
                 return
         raise BusyError("the intake stays full")

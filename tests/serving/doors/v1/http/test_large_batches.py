@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import httpx
 import pytest
 
-from raftbook.errors import BusyError
+from raftbook.cluster.batch_queue import TURN
+from raftbook.errors import BusyError, MajorityNeededError
 from raftbook.formats.json import command_from_fields
 from raftbook.serving.desk.entry import PART
 from raftbook.serving.process.node_app import NodeApp
-from tests.support.memory_node import MemoryNode
-from tests.support.sample_orders import ACME, order
+from tests.support.keyed_venue import ALICE, assert_refused, config_with_keys, stream_of, venue_of
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.sample_orders import ACME, order, sell
 
 ORDERS = 3 * PART + 10
 BATCH = [{"op": "new", **order(f"a{number}")} for number in range(ORDERS)]
+PENDING = {"wait": "pending"}
+LAST = BATCH[-1]["client_order_id"]
 
 
 class Market(MemoryNode):
@@ -24,10 +30,10 @@ class Market(MemoryNode):
         self.sizes = []
         self.before = lambda: None
 
-    async def submit(self, commands, *, wait_s):
+    async def submit(self, commands, *, wait_s, batch_of=None):
         self.before()
         self.sizes.append(len(commands))
-        return await super().submit(commands, wait_s=wait_s)
+        return await super().submit(commands, wait_s=wait_s, batch_of=batch_of)
 
 
 @pytest.fixture
@@ -59,7 +65,7 @@ async def test_who_does_not_wait_gets_consecutive_numbers(http, market):
     reports = (await http.post("/v1/commands", json=BATCH, params={"wait": "pending"})).json()
 
     assert market.sizes == [ORDERS]
-    assert [report["origin_sequence"] for report in reports] == list(range(2, 2 + ORDERS))
+    assert [report["origin_sequence"] for report in reports] == list(range(1, 1 + ORDERS))
 
 
 async def test_when_the_node_leaves_the_rest_is_entered_at_once(http, market):
@@ -73,10 +79,11 @@ async def test_when_the_node_leaves_the_rest_is_entered_at_once(http, market):
     assert all(report["status"] == "accepted" for report in reports)
 
 
-async def test_a_node_that_is_busy_half_way_says_that_some_was_taken(http, market):
+@pytest.mark.parametrize("error", [BusyError, MajorityNeededError])
+async def test_a_node_that_refuses_a_later_part_says_that_some_was_taken(http, market, error):
     def fill():
         if market.sizes:
-            raise BusyError("the intake is full")
+            raise error("not now")
 
     market.before = fill
     response = await http.post("/v1/commands", json=BATCH)
@@ -87,3 +94,90 @@ async def test_a_node_that_is_busy_half_way_says_that_some_was_taken(http, marke
     market.before = lambda: None
     reports = (await http.post("/v1/commands", json=BATCH)).json()
     assert [report.get("duplicate", False) for report in reports] == [True] * PART + [False] * (ORDERS - PART)
+
+
+# --- Batches that were answered with `pending` ---
+
+
+async def test_another_client_overtakes_it_and_its_reports_are_found_by_their_numbers(venue, alice, bob):
+    node = venue.service
+    node.stall()
+    first = (await alice.post("/v1/commands", json=BATCH, params=PENDING)).json()[0]
+    await bob.post("/v1/orders", json=sell(price="200"), params=PENDING)
+    assert node.status().intake_items == ORDERS + 1
+    node.resume()
+
+    assert node.state.exchange.order_by_client_id("bob", "b1").order_id <= TURN + 1
+    reports = (await alice.get(first["next"], params={"count": ORDERS})).json()
+    assert [report["order"]["client_order_id"] for report in reports] == [one["client_order_id"] for one in BATCH]
+    assert_refused(await alice.get(first["next"], params={"count": ORDERS + 1}), 404, "not_held")
+
+
+async def test_it_overtakes_nothing_that_the_node_took_before(venue, alice, bob):
+    venue.service.stall()
+    for part in range(3):
+        earlier = [{"op": "new", **sell(f"b{part}-{number}", price="200")} for number in range(PART)]
+        await bob.post("/v1/commands", json=earlier, params=PENDING)
+    await alice.post("/v1/commands", json=BATCH, params=PENDING)
+    venue.service.resume()
+
+    assert [one.account for one in venue.service.state.exchange.orders()] == ["bob"] * 3 * PART + ["alice"] * ORDERS
+
+
+@pytest.mark.parametrize("way", ["request", "small batch", "large batch", "stream", "linearizable read"])
+async def test_what_its_client_sends_next_comes_after_it(venue, alice, way):
+    cancel = {"op": "cancel", "account": "alice", "client_order_id": LAST}
+    async with stream_of(venue, ALICE) as stream:
+        venue.service.stall()
+        await alice.post("/v1/commands", json=BATCH, params=PENDING)
+        asyncio.get_running_loop().call_later(1, venue.service.resume)
+        path = f"/v1/orders/by-client-id/alice/{LAST}"
+        if way == "linearizable read":
+            assert (await alice.get(path, params={"consistency": "linearizable"})).json()["status"] == "open"
+            return
+        if way == "request":
+            await alice.delete(path, params=PENDING)
+        elif way == "stream":
+            await stream.ask(**cancel)
+        else:
+            await alice.post("/v1/commands", json=[cancel] * (2 if way == "small batch" else PART + 1), params=PENDING)
+        assert (await alice.get(path, params={"consistency": "linearizable"})).json()["status"] == "canceled"
+
+
+async def test_a_command_that_waits_for_it_in_vain_is_not_taken(venue, alice):
+    venue.service.stall()
+    await alice.post("/v1/commands", json=BATCH, params=PENDING)
+    assert_refused(await alice.post("/v1/orders", json=order("late")), 429, "busy")
+    venue.service.resume()
+    assert len(venue.service.state.exchange.orders()) == ORDERS
+
+
+async def test_it_is_taken_as_a_whole_or_not_at_all():
+    venue = await venue_of(config_with_keys(account_max_items=ORDERS - 1))
+    taken = venue.service.taken
+    async with venue.client(ALICE) as alice:
+        assert_refused(await alice.post("/v1/commands", json=BATCH, params=PENDING), 429, "busy")
+    assert venue.service.taken == taken
+
+
+async def test_a_follower_passes_it_on_in_order_although_it_loses_its_leader_for_a_while():
+    leader = MemoryNode(make_config("a:1", "b:2", "c:3"))
+    leader.execute(command_from_fields("add_instrument", ACME))
+    follower = leader.cluster_nodes["n2"]
+    leader.disconnect("n2")
+    await follower.submit([command_from_fields("new", order(f"a{n}")) for n in range(ORDERS)], wait_s=0, batch_of="me")
+    leader.cluster_nodes.run()
+    follower.connect()
+    leader.wait(leader.config.raft.heartbeat_s)
+    await follower.settle(timeout_s=1)
+
+    assert [one.client_order_id for one in leader.state.exchange.orders()] == [f"a{n}" for n in range(ORDERS)]
+    assert not follower.has_batch_of("me")
+
+
+async def test_of_batches_that_arrive_together_only_one_overdraws_the_key():
+    venue = await venue_of(config_with_keys(key_requests_per_s=100))
+    async with venue.client(ALICE) as alice:
+        answers = await asyncio.gather(*(alice.post("/v1/commands", json=BATCH[:600]) for _ in range(3)))
+    assert sorted(answer.status_code for answer in answers) == [200, 429, 429]
+    assert {answer.json()["code"] for answer in answers if answer.is_error} == {"rate_limited"}
