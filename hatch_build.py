@@ -131,6 +131,7 @@ INTERPRETED: Final = (
     "raftbook/vocabulary/commands.py",
     "raftbook/vocabulary/events.py",
     "raftbook/vocabulary/fields.py",
+    "raftbook/vocabulary/layouts.py",
     "raftbook/vocabulary/records.py",
     "raftbook/vocabulary/snapshot_rows.py",
     "raftbook/vocabulary/turns.py",

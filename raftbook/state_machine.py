@@ -212,7 +212,7 @@ def _restore_trades(exchange: Exchange, data: object) -> None:
     if type(data) is not list:
         raise ValueError("the recent trades are not a list")
     for item in data:
-        row = read_row(TradesRow, item)
+        row = read_row(TradesRow, item, exchange.feature_level)
         book = exchange.books.get(row.symbol)
         if book is None or book.trades or not 0 < len(row.trades) <= TRADES_KEPT:
             raise ValueError(

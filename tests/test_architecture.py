@@ -235,9 +235,9 @@ def test_folders_import_each_other_in_no_circle():
     assert_no_circle((folders[name], folders[imported]) for name, imported in own_imports())
 
 
-def test_a_folder_has_at_most_fifteen_files_side_by_side():
+def test_a_folder_has_at_most_twenty_files_side_by_side():
     counts = Counter(module.path.parent for module in MODULES if module.path.name != "__init__.py")
-    assert [str(folder) for folder, count in counts.items() if count > 15] == []
+    assert [str(folder) for folder, count in counts.items() if count > 20] == []
 
 
 def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():

@@ -108,7 +108,7 @@ def remove_node(state: State, command: RemoveNode) -> None:
     if node is None:
         state.refuse(Reason.UNKNOWN_NODE)
     elif node.removed_at is not None:
-        state.journal.changed(NODE_REMOVED, node.row())
+        state.journal.changed(NODE_REMOVED, node)
     elif node.is_voter and _voter_count(state.nodes.values()) == 1:
         state.refuse(Reason.LAST_VOTER, "nobody could execute commands any more; promote another node first")
     else:
@@ -123,7 +123,7 @@ def _keep(state: State, kind: int, node: NodeRecord) -> None:
         version += 1
     node = nodes[node.node_id] = node._replace(voters_version=version or None)
     state.nodes = nodes
-    state.journal.changed(kind, node.row())
+    state.journal.changed(kind, node)
 
 
 def keys_of_voters(nodes: Iterable[NodeRecord]) -> dict[str, str | None]:

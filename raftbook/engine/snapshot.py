@@ -32,16 +32,20 @@ from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.commands import NewList
-from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
+from raftbook.vocabulary.event_bytes import decode_plain
 from raftbook.vocabulary.events import Indication, OrderState, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, Halt, Instrument, KeyRecord, NodeRecord, Schedule
 from raftbook.vocabulary.snapshot_rows import (
     AnsweredTransfer,
+    AssetRow,
     BalanceRow,
+    BookRow,
     ExchangeRow,
+    ListedRow,
     MoneyRow,
     OrderRow,
+    OwnFeesRow,
     PositionRow,
     RefusedListRow,
     RefusedOrderRow,
@@ -71,7 +75,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.refused_orders import RefusedOrder
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import ApiKeys, State
-    from raftbook.vocabulary.snapshot_rows import BookRow, KeyRow, PlainValue
+    from raftbook.vocabulary.snapshot_rows import KeyRow, PlainValue
 
 _T = TypeVar("_T")
 _order_id: Final = attrgetter("order_id")
@@ -91,14 +95,14 @@ _ABOVE_LEVEL: Final = 2
 def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     """O(state)."""
     registry, journal, keys = state.registry, state.journal, state.api_keys
-    closed = registry.closed
+    closed, level = registry.closed, state.feature_level
     assert journal.event_count == 0, "a snapshot is taken between two entries"
-    has_nodes, has_sessions = state.feature_level > 1, sessions.last_id > 0
+    has_nodes, has_sessions = level > 1, sessions.last_id > 0
     # If a test has set another bound, the snapshot must have it.
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
     closed_rows: list[PlainValue] = []
     known_net_quantity = dict.fromkeys(state.books, 0)
-    cursor, keeps_bytes = Cursor(), state.feature_level >= CLOSED_BYTES_LEVEL
+    cursor, keeps_bytes = Cursor(), level >= CLOSED_BYTES_LEVEL
     for name, queue in sorted(closed.queues.items()):
         rows: list[PlainValue] = []
         for order in queue:
@@ -109,7 +113,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
             closed_rows.append([name, rows])
     turns = {book.symbol: turn for turn, book in enumerate(state.timetable.unpaid)}
     values: list[PlainValue] = [
-        state.feature_level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
+        level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
         journal.log_index,
         journal.time,
         registry.last_order_id,
@@ -121,14 +125,14 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
             for book in state.books.values()
         ],
         closed_rows,
-        [_refused_order_to_list(refused) for refused in state.refused_orders],
-        plain((keys.most_keys, [*keys.records.values()])) if has_keys else None,
-        plain([node.row() for node in state.nodes.values()]) if has_nodes else None,
-        plain(_money_of(state, sessions)),
-        plain([*state.old_invitations.items()]) if state.old_invitations or has_sessions else None,
-        [sessions.last_id, rows_of_sessions(sessions)] if has_sessions else None,
+        [_refused_order_to_list(refused, level) for refused in state.refused_orders],
+        plain((keys.most_keys, [*keys.records.values()]), level) if has_keys else None,
+        plain([*state.nodes.values()], level) if has_nodes else None,
+        _money_of(state, sessions),
+        plain([*state.old_invitations.items()], level) if state.old_invitations or has_sessions else None,
+        [sessions.last_id, rows_of_sessions(sessions, level)] if has_sessions else None,
     ]
-    return write_row(ExchangeRow, values)
+    return write_row(ExchangeRow, values, level)
 
 
 def _what_was_bought(cursor: Cursor, closed: bytes) -> tuple[i64, str, i64]:
@@ -142,14 +146,14 @@ def _what_was_bought(cursor: Cursor, closed: bytes) -> tuple[i64, str, i64]:
 def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
     """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
     closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
-    stops = book.stops()
+    stops, level = book.stops(), state.feature_level
     values: list[PlainValue] = [
-        plain(book.instrument),
+        plain(book.instrument, level),
         book.phase,
         book.sequence,
         (closed_net_quantity - known_net_quantity) & MAX_INTEGER,
         book.last_price,
-        plain(book.indication),
+        plain(book.indication, level),
         [order.row() for order in chain(book.bids.unpriced, book.bids.orders())],
         [order.row() for order in chain(book.asks.unpriced, book.asks.orders())],
         [order.row() for order in stops],
@@ -159,13 +163,10 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: 
         [*book.due_lists],
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
-    venue = _venue_of(book, turn, _unfinished_of(state, book))
-    if venue != _NO_VENUE:
-        later.append(venue)
-    return values + later if any(later) else values
-
-
-_NO_VENUE: Final[list[PlainValue]] = [None, None, None, None, []]
+    venue = _venue_of(book, turn, _unfinished_of(state, book), level)
+    if venue is None and not any(later):
+        later = [None, None, None]
+    return write_row(BookRow, [*values, *later, venue], level)
 
 
 def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
@@ -179,47 +180,50 @@ def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
     return [is_behind, ending] if is_behind or ending else None
 
 
-def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue) -> list[PlainValue]:
-    """The fields of a VenueRow."""
+def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue, level: int) -> list[PlainValue] | None:
+    """A VenueRow. None if it would be empty."""
     contract = book.listing.contract
     holders = () if contract is None else contract.holders
     fields: list[PlainValue] = [
-        None if book.calendar is None else plain(book.calendar.schedule),
+        None if book.calendar is None else plain(book.calendar.schedule, level),
         or_none(book.volatile_since),
         None if contract is None else contract.settlement_price,
         turn,
-        [[position.account, position.quantity, position.paid] for position in holders],
-        None if book.halt is None else plain(book.halt),
+        plain([PositionRow(position.account, position.quantity, position.paid) for position in holders], level),
+        plain(book.halt, level),
         unfinished,
     ]
-    return without_unset(fields, len(_NO_VENUE))
+    return None if all(field in (None, []) for field in fields) else write_row(VenueRow, fields, level)
 
 
-def _refused_order_to_list(refused: RefusedOrder) -> list[PlainValue]:
+def _refused_order_to_list(refused: RefusedOrder, level: int) -> PlainValue:
     content = refused.content
+    row: RefusedListRow | RefusedOrderRow
     if isinstance(content, NewList):
-        fields = (content.orders, content.client_list_id, content.list_type)
-        return [*plain(fields), refused.detail, refused.reason.value, refused.not_after]
-    row = RefusedOrderRow(
-        **content._replace(not_after=refused.not_after)._asdict(), reason=refused.reason, detail=refused.detail
-    )
-    return write_row(RefusedOrderRow, plain(row))
+        orders = [ListedRow(*order) for order in content.orders]
+        names = content.client_list_id, content.list_type
+        row = RefusedListRow(orders, *names, refused.detail, refused.reason, refused.not_after)
+    else:
+        fields = content._replace(not_after=refused.not_after)._asdict()
+        row = RefusedOrderRow(**fields, reason=refused.reason, detail=refused.detail)
+    written: PlainValue = plain(row, level)
+    return written
 
 
-def _money_of(state: State, sessions: Sessions) -> list[object] | None:
-    """The fields of a MoneyRow, None if all of them are empty and the snapshot ends here."""
-    funds, books = state.funds, state.books
+def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
+    """A MoneyRow. None if all its lists are empty, and there are no old invitations or sessions."""
+    funds, books, level = state.funds, state.books, state.feature_level
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
     lists: list[object] = [
-        [(asset, record.decimals, funds.came_in[asset]) for asset, record in funds.assets.items()],
+        [AssetRow(**record._asdict(), came_in=funds.came_in[asset]) for asset, record in funds.assets.items()],
         [
-            (name, asset, balance.amount, balance.credit_limit)
+            BalanceRow(name, asset, balance.amount, balance.credit_limit)
             for name, account in sorted(state.registry.accounts.items())
             for asset, balance in sorted(account.balances.items())
             if balance.amount or balance.credit_limit
         ],
         [
-            (symbol, account, fees.maker, fees.taker)
+            OwnFeesRow(symbol, account, fees.maker, fees.taker)
             for symbol, settlement in settlements
             if settlement is not None
             for account, fees in sorted(settlement.own_fees.items())
@@ -227,7 +231,9 @@ def _money_of(state: State, sessions: Sessions) -> list[object] | None:
         [record for _, record in sorted(state.accounts.items())],
         funds.known_transfers(),
     ]
-    return lists if any(lists) or state.old_invitations or sessions.last_id > 0 else None
+    if any(lists) or state.old_invitations or sessions.last_id > 0:
+        return write_row(MoneyRow, plain(lists, level), level)
+    return None
 
 
 def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool, trust_closed: bool = False) -> None:
@@ -246,7 +252,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
             f"{NEWEST_LEVEL}; install the release that wrote it"
         )
     state.feature_level = level
-    row = read_row(ExchangeRow, data)
+    row = read_row(ExchangeRow, data, level)
     registry, journal = state.registry, state.journal
     journal.log_index = row.log_index
     journal.time = row.time
@@ -256,20 +262,20 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     state.watermarks.update(row.watermarks)
     if len(state.watermarks) != len(row.watermarks):
         raise ValueError("snapshot: an origin occurs twice")
-    if (version > _VERSION_WITHOUT_KEYS) is not isinstance(row.api_keys, tuple):
+    if (version > _VERSION_WITHOUT_KEYS) is (row.api_keys is None):
         raise ValueError(f"snapshot: every version but {_VERSION_WITHOUT_KEYS} has API keys")
-    if isinstance(row.api_keys, tuple):
+    if row.api_keys is not None:
         _restore_keys(state.api_keys, *row.api_keys)
         if len(state.api_keys.records) == 0 and state.api_keys.most_keys == MOST_KEYS and state.feature_level == 1:
             raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
     _restore_nodes(state, row)
 
     own_fees: dict[str, dict[str, Fees]] = {}
-    money = row.money if isinstance(row.money, MoneyRow) else None
+    money = row.money
     if money is not None:
         _restore_accounts(state, money)
-        for symbol, account_name, maker_fee, taker_fee in money.own_fees:
-            own_fees.setdefault(symbol, {})[account_name] = Fees(maker_fee, taker_fee)
+        for fees in money.own_fees:
+            own_fees.setdefault(fees.symbol, {})[fees.account] = Fees(fees.maker_fee, fees.taker_fee)
     read_orders = partial(_restore_orders, state, use_up)
     waiting: list[Order] = []
     for book in row.books:
@@ -280,11 +286,12 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _register(registry, waiting)
     for item in row.refused_orders:
         is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
-        _restore_refused_order(state, read_row(RefusedListRow, item) if is_list else read_row(RefusedOrderRow, item))
-    if isinstance(row.sessions, tuple):
+        refused = read_row(RefusedListRow, item, level) if is_list else read_row(RefusedOrderRow, item, level)
+        _restore_refused_order(state, refused)
+    if row.sessions is not None:
         restore_sessions(state, sessions, *row.sessions)
     _restore_groups(state, sessions, row.books)
-    if encode_plain(_money_of(state, sessions)) != encode_plain(money):
+    if _money_of(state, sessions) != plain(money, level):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
         check_state(state, trust_closed=trust_closed)
@@ -294,38 +301,38 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
 
 
 def _restore_nodes(state: State, row: ExchangeRow) -> None:
-    if (state.feature_level > 1) is not isinstance(row.nodes, list):
+    if (state.feature_level > 1) is (row.nodes is None):
         raise ValueError("snapshot: it has nodes from feature level 2 on")
-    if isinstance(row.nodes, list):
+    if row.nodes is not None:
         state.nodes = {node.node_id: NodeRecord(*node) for node in row.nodes}
         if len(state.nodes) != len(row.nodes):
             raise ValueError("snapshot: a node occurs twice")
-    if isinstance(row.old_invitations, list):
+    if row.old_invitations is not None:
         state.old_invitations = dict(row.old_invitations)
-        is_needed = len(row.old_invitations) > 0 or isinstance(row.sessions, tuple)
+        is_needed = len(row.old_invitations) > 0 or row.sessions is not None
         if not is_needed or len(state.old_invitations) != len(row.old_invitations):
             raise ValueError("snapshot: the list of old invitations is empty, or one occurs twice")
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> None:
     """What accounts have and may do."""
-    funds, registry = state.funds, state.registry
-    for asset, decimals, came_in in money.assets:
-        funds.add_asset(AssetRecord(asset, decimals))
-        funds.came_in[asset] = came_in
+    funds, registry, level = state.funds, state.registry, state.feature_level
+    for of_asset in money.assets:
+        funds.add_asset(AssetRecord._make([getattr(of_asset, field) for field in AssetRecord._fields]))
+        funds.came_in[of_asset.asset] = of_asset.came_in
     for fields in money.balances:
         let_others_run()
-        name, asset, amount, credit_limit = read_row(BalanceRow, fields)
-        if asset not in funds.assets:
-            raise ValueError(f"snapshot: account {name} has an unknown asset, {asset!r}")
-        balance = funds.balance(registry.account(name), asset)
-        balance.amount, balance.credit_limit = amount, credit_limit
-        funds.credit[asset] += credit_limit
+        row = read_row(BalanceRow, fields, level)
+        if row.asset not in funds.assets:
+            raise ValueError(f"snapshot: account {row.account} has an unknown asset, {row.asset!r}")
+        balance = funds.balance(registry.account(row.account), row.asset)
+        balance.amount, balance.credit_limit = row.balance, row.credit_limit
+        funds.credit[row.asset] += row.credit_limit
     for account in money.accounts:
         state.keep_account(AccountRecord(*account))
     for fields in money.transfers:
         let_others_run()
-        funds.remember(read_row(AnsweredTransfer, fields))
+        funds.remember(read_row(AnsweredTransfer, fields, level))
 
 
 def _restore_keys(keys: ApiKeys, most_keys: int, rows: list[KeyRow]) -> None:
@@ -360,7 +367,7 @@ def _restore_orders(state: State, use_up: bool, rows: object) -> list[Order]:
 
 def _read_order(state: State, fields: object) -> OrderRow:
     let_others_run()
-    row = read_row(OrderRow, fields)
+    row = read_row(OrderRow, fields, state.feature_level)
     if row.symbol not in state.books:
         raise ValueError(f"snapshot: order {row.order_id} belongs to an unknown instrument, {row.symbol!r}")
     is_backed = row.status in LIVE_STATUSES and state.books[row.symbol].listing.settlement is not None
@@ -405,18 +412,18 @@ def _restore_book(
     book.recorder.is_on = False  # No entry adds these orders.
     waiting = _restore_waiting(book, read_orders, row)
     book.recorder.is_on = True
-    if isinstance(row.venue, VenueRow):
+    if row.venue is not None:
         _restore_venue(state, book, row.venue)
     return waiting
 
 
 def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
-    settlement, contract = book.listing.settlement, book.listing.contract
+    settlement, contract, level = book.listing.settlement, book.listing.contract, state.feature_level
     book.volatile_since = NONE if row.volatile_since is None else row.volatile_since
     book.halt = None if row.halt is None else Halt(*row.halt)
     if row.schedule is not None:
         schedule = Schedule(*row.schedule)
-        fault = fault_of_schedule(schedule, state.feature_level)
+        fault = fault_of_schedule(schedule, level)
         if fault is not None:
             raise ValueError(f"snapshot: the schedule of {book.symbol}: {fault}")
         keep_schedule(state, book, schedule)
@@ -425,17 +432,16 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
         contract.settlement_price = row.settlement_price
         for fields in row.positions:
             let_others_run()
-            name, quantity, paid = read_row(PositionRow, fields)
-            balance = state.registry.account(name).balance(settlement.quote_asset)
-            contract.set_position(contract.position(name, balance), quantity, paid)
+            held = read_row(PositionRow, fields, level)
+            balance = state.registry.account(held.account).balance(settlement.quote_asset)
+            contract.set_position(contract.position(held.account, balance), held.quantity, held.paid)
         contract.collateral = contract.owed()
-    restored = _venue_of(book, row.turn, plain(row.unfinished))
-    if restored == _NO_VENUE or restored != without_unset(plain(row), 0):
+    if _venue_of(book, row.turn, plain(row.unfinished, level), level) != plain(row, level):
         raise ValueError(f"snapshot: the schedule or the positions of {book.symbol} are empty, or do not fit it")
 
 
 def _restore_unpaid(state: State, rows: list[BookRow]) -> None:
-    venues = {row.instrument.symbol: row.venue for row in rows if isinstance(row.venue, VenueRow)}
+    venues = {row.instrument.symbol: row.venue for row in rows if row.venue is not None}
     turns = [(venue.turn, symbol) for symbol, venue in venues.items() if venue.turn is not None]
     for place, (turn, symbol) in enumerate(sorted(turns)):
         if turn != place:
@@ -444,7 +450,8 @@ def _restore_unpaid(state: State, rows: list[BookRow]) -> None:
 
 
 def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order]], row: BookRow) -> list[Order]:
-    bids, asks, stops, inactive = [read_orders(rows) for rows in (row.bids, row.asks, row.stops, row.inactive)]
+    bids, asks, stops = [read_orders(rows) for rows in (row.bids, row.asks, row.stops)]
+    inactive = [] if row.inactive is None else read_orders(row.inactive)
     waiting = bids + asks + stops + inactive
     lists = _restore_lists(waiting)
     for side, orders in ((book.bids, bids), (book.asks, asks)):
@@ -464,7 +471,7 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
         if order.status != INACTIVE or order.order_list is None:
             raise ValueError(f"snapshot: order {order.order_id} is no inactive order of a list")
         book.inactive[order.order_id] = order
-    for list_id in row.due_lists:
+    for list_id in row.due_lists or []:
         if list_id not in lists or list_id in book.due_lists:
             raise ValueError(f"snapshot: list {list_id} has no live order, or is due twice")
         book.due_lists[list_id] = lists[list_id]
@@ -492,9 +499,10 @@ def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
 
 
 def _restore_stops(book: OrderBook, stops: list[Order], row: BookRow) -> None:
-    if [order_id for order_id, _ in row.best_prices] != [stop.order_id for stop in stops if stop.is_trailing]:
+    listed = row.best_prices or []
+    if [order_id for order_id, _ in listed] != [stop.order_id for stop in stops if stop.is_trailing]:
         raise ValueError("snapshot: the best prices are not those of the stops that trail")
-    best_prices = dict(row.best_prices)
+    best_prices = dict(listed)
     for stop in stops:
         let_others_run()
         if not row_of(stop.order_type).is_stop or stop.status != UNTRIGGERED:
@@ -562,7 +570,7 @@ def _register(registry: OrderRegistry, waiting: list[Order]) -> None:
 def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow]) -> None:
     """Put the live orders into their groups. Those that are ending have groups of their own, by reason."""
     registry = state.registry
-    venues = [(row.instrument.symbol, row.venue) for row in rows if isinstance(row.venue, VenueRow)]
+    venues = [(row.instrument.symbol, row.venue) for row in rows if row.venue is not None]
     reasons: dict[int, Reason] = {}
     for symbol, venue in venues:
         if venue.unfinished is not None:
@@ -585,7 +593,7 @@ def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow]) -> No
         registry.end_later(group, reason)
     registry.expire_until(state.journal.time)
     for symbol, venue in venues:
-        if _unfinished_of(state, state.books[symbol]) != plain(venue.unfinished):
+        if _unfinished_of(state, state.books[symbol]) != plain(venue.unfinished, state.feature_level):
             raise ValueError(f"snapshot: the unfinished work of {symbol} is empty, or does not fit its orders")
 
 

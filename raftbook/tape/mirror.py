@@ -34,7 +34,7 @@ from raftbook.vocabulary.events import (
     place_of,
 )
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, SYMBOL_PATTERN, TAPE_LEVEL, EventKind
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, NEWEST_LEVEL, SYMBOL_PATTERN, EventKind
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -74,7 +74,7 @@ class Mirror:
 
     def __init__(self, books: bytes, log_index: int, time: int) -> None:
         """Begin with the PublicBooks at this log index. Raises the errors of `apply`."""
-        self.exchange = Exchange(feature_level=TAPE_LEVEL)
+        self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         self._journal = self.exchange.journal
         self._books: list[OrderBook] = []
         self._shown = _ShownOrders(1)

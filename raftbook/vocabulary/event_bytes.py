@@ -17,10 +17,9 @@ from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, w
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import field_count, with_short_orders
-from raftbook.vocabulary.commands import COMMAND_CLASSES, Command, Malformed, NewList, field_counts
+from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed, NewList, field_counts
 from raftbook.vocabulary.events import (
     EVENT_CLASSES,
-    LEAST_FIELDS,
     Event,
     OrderEvent,
     OrderState,
@@ -30,7 +29,7 @@ from raftbook.vocabulary.events import (
     Trade,
     place_of,
 )
-from raftbook.vocabulary.records import Instrument, NodeRecord
+from raftbook.vocabulary.layouts import stored
 from raftbook.vocabulary.types import EventKind, Reason
 
 if TYPE_CHECKING:
@@ -347,30 +346,21 @@ def encode_event(event: Event) -> bytes:
     return encode_plain(_plain(event))
 
 
-def _plain(event: Event) -> list[object]:
+def _plain(event: Event) -> object:
     """Commands of different types can have equal fields, so the refused one is written with the number of its type."""
-    fields: list[object] = list(msgspec.structs.astuple(event))
-    for place, value in enumerate(fields):
-        if isinstance(value, OrderState):
-            fields[place] = without_unset(msgspec.structs.astuple(value), 0)
-        elif isinstance(value, Instrument):
-            fields[place] = without_unset(value, 0)
-        elif isinstance(value, NodeRecord):
-            fields[place] = value.row()
-        elif isinstance(value, NewList):
-            fields[place] = [COMMAND_CLASSES.index(NewList), *with_short_orders(value)]
-        elif isinstance(value, Command):
-            number = COMMAND_CLASSES.index(type(value))
-            fields[place] = [number, *value[: max(field_count(value), _LEAST_FIELDS[number])]]
-    return without_unset(fields, LEAST_FIELDS[type(event)])
+    if not isinstance(event, Rejection):
+        return stored(event)
+    command = event.command
+    number = COMMAND_CLASSES.index(type(command))
+    if isinstance(command, NewList):
+        written: Any = [number, *with_short_orders(command)]
+    else:
+        written = [number, *command[: max(field_count(command), _LEAST_FIELDS[number])]]
+    return stored(msgspec.structs.replace(event, command=written))
 
 
 def without_unset(fields: Iterable[Any], least: int) -> list[Any]:
-    """The first `least` fields, and the others up to the last that is not None.
-
-    Orders, trades, instruments and snapshots get new fields at their end. While these are not set, the bytes stay
-    the same.
-    """
+    """The first `least` fields, and the others up to the last that is not None. It shortens the tail of an order."""
     shortened = list(fields)
     while len(shortened) > least and shortened[-1] is None:
         shortened.pop()

@@ -13,13 +13,14 @@ log time in nanoseconds. What a schedule causes has the time of its step, which 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, get_type_hints
+from typing import Annotated, Final, NamedTuple
 
 from msgspec import Struct
 
 from raftbook.vocabulary.commands import Command, with_tail
 from raftbook.vocabulary.fields import (
     Account,
+    Added,
     Asset,
     ClientListId,
     ClientOrderId,
@@ -34,7 +35,6 @@ from raftbook.vocabulary.fields import (
     Symbol,
     Time,
     Tip,
-    added_in,
 )
 from raftbook.vocabulary.records import (
     AccountRecord,
@@ -93,10 +93,10 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
     visible_quantity: Tip = 0
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention = SelfTradePrevention.NONE
-    list_id: OrderId | None = None
-    client_list_id: ClientListId | None = None
-    list_type: ListType | None = None
-    trailing_since: Time | None = None
+    list_id: Annotated[OrderId, Added(4)] | None = None
+    client_list_id: Annotated[ClientListId, Added(4)] | None = None
+    list_type: Annotated[ListType, Added(4)] | None = None
+    trailing_since: Annotated[Time, Added(4)] | None = None
 
 
 SET_BY_ENGINE: Final = ("list_id", "client_list_id", "list_type", "trailing_since")
@@ -163,12 +163,12 @@ class Trade(Struct, frozen=True, array_like=True, gc=False):
     taker_account: Account
     taker_side: Side
     auction: bool = False
-    maker_fee: Number | None = None
-    taker_fee: Number | None = None
-    maker_fee_asset: Asset | None = None
-    taker_fee_asset: Asset | None = None
-    maker_closed_quantity: Quantity | None = None
-    taker_closed_quantity: Quantity | None = None
+    maker_fee: Annotated[Number, Added(3)] | None = None
+    taker_fee: Annotated[Number, Added(3)] | None = None
+    maker_fee_asset: Annotated[Asset, Added(4)] | None = None
+    taker_fee_asset: Annotated[Asset, Added(4)] | None = None
+    maker_closed_quantity: Annotated[Quantity, Added(4)] | None = None
+    taker_closed_quantity: Annotated[Quantity, Added(4)] | None = None
 
 
 class Rejection(Struct, frozen=True, array_like=True, gc=False):
@@ -533,19 +533,3 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
 def place_of(record: type[Struct], name: str) -> int:
     """The place of a field among those of an event or an order. The first field has the place 0."""
     return record.__struct_fields__.index(name)
-
-
-def _least_fields(event: type[Event]) -> int:
-    if event is Trade:
-        return place_of(Trade, "maker_fee")
-    is_later = [added_in(hint) is not None for hint in get_type_hints(event, include_extras=True).values()]
-    assert is_later == sorted(is_later), "a new field goes at the end"
-    assert event not in (Rejection, SessionRejection) or not any(is_later), "a refusal cannot get new fields"
-    return is_later.count(False)
-
-
-LEAST_FIELDS: Final = {event: _least_fields(event) for event in dict.fromkeys(EVENT_CLASSES)}
-"""How many fields an event always has, by its class.
-
-The later fields are written up to the last one that is set. So the events of older logs keep their bytes.
-"""

@@ -168,11 +168,16 @@ Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Enco
 
 
 class Added(NamedTuple):
-    """Follows the kind of a field that came later. `level` is the first feature level that has the field."""
+    """Follows the kind of a field that came later. `level` is the first feature level that has the field.
+
+    layouts.py says how records, events and rows store such a field.
+    """
 
     level: int
     description: str = ""
     """For OpenAPI and the command line. An Amount has its own."""
+    is_paired: bool = False
+    """It is stored whenever the field before it is set. Only a released format needs this."""
 
 
 def schema(kind: Kind) -> Meta:
@@ -341,8 +346,8 @@ def fields_of(command: type) -> tuple[Field, ...]:
 
 def added_in(declared: Any) -> Added | None:
     """The `Added` in the type of a field. None if the field has none."""
-    last = getattr(without_none(declared)[0], "__metadata__", (None,))[-1]
-    return last if isinstance(last, Added) else None
+    marks = getattr(without_none(declared)[0], "__metadata__", ())
+    return next((mark for mark in marks if isinstance(mark, Added)), None)
 
 
 def without_none(hint: Any) -> tuple[Any, bool]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 from raftbook.vocabulary.fields import (
     Account,
+    Added,
     Address,
     Asset,
     Bound,
@@ -73,17 +74,17 @@ class Instrument(NamedTuple):
     market_protection: Percent | None = None
     max_open_orders: Count | None = None
     self_trade_prevention: SelfTradePrevention = SelfTradePrevention.NONE
-    base_asset: Asset | None = None
-    quote_asset: Asset | None = None
-    maker_fee: Fee | None = None
-    taker_fee: Fee | None = None
-    fee_account: Account | None = None
-    max_notional: Notional | None = None
-    fee_asset: FeeAsset | None = None
-    floor_price: Bound | None = None
-    cap_price: Bound | None = None
-    title: Title | None = None
-    self_trades: SelfTrades | None = None
+    base_asset: Annotated[Asset, Added(3)] | None = None
+    quote_asset: Annotated[Asset, Added(3)] | None = None
+    maker_fee: Annotated[Fee, Added(3)] | None = None
+    taker_fee: Annotated[Fee, Added(3)] | None = None
+    fee_account: Annotated[Account, Added(3)] | None = None
+    max_notional: Annotated[Notional, Added(3)] | None = None
+    fee_asset: Annotated[FeeAsset, Added(4)] | None = None
+    floor_price: Annotated[Bound, Added(4)] | None = None
+    cap_price: Annotated[Bound, Added(4)] | None = None
+    title: Annotated[Title, Added(4)] | None = None
+    self_trades: Annotated[SelfTrades, Added(5)] | None = None
 
     @property
     def is_contract(self) -> bool:
@@ -186,12 +187,8 @@ class NodeRecord(NamedTuple):
     added_at: Index
     removed_at: Index | None = None
     invitation: Invitation | None = None
-    signing_key: PublicKey | None = None
-    voters_version: Count | None = None
-
-    def row(self) -> tuple[object, ...]:
-        """Returns the fields for events and files. The last two are left out until a voter has a signing key."""
-        return self[:-2] if self.signing_key is None and self.voters_version is None else self[:]
+    signing_key: Annotated[PublicKey, Added(5)] | None = None
+    voters_version: Annotated[Count, Added(5, is_paired=True)] | None = None
 
 
 class AssetRecord(NamedTuple):

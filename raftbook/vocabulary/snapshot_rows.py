@@ -1,6 +1,7 @@
 """What a snapshot of the exchange holds, as types. A snapshot is nested lists, and each value is checked as it is read.
 
 The rows of records and orders take their fields from the declarations of those (records.py, events.py, commands.py).
+A row gets a new field as a record does (layouts.py).
 
 `Any` and `list[Any]` stand for lists that may be long. The engine reads their items one by one, so that other threads
 get their turn (turns.py).
@@ -18,19 +19,30 @@ from typing import (
     NamedTuple,
     TypeAlias,
     TypeVar,
+    cast,
     get_args,
     get_type_hints,
 )
 
-from msgspec import UNSET, Meta, Struct, UnsetType, ValidationError, convert, defstruct
+from msgspec import Meta, Struct, ValidationError, convert, defstruct
 
 from raftbook.vocabulary import fields
 from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
-from raftbook.vocabulary.commands import TAIL, NewList, NewOrder
-from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, without_unset
+from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL, NewList, NewOrder
+from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
-from raftbook.vocabulary.fields import Accounts, Amount, Flag, Items, Text, Unit, Whole, without_none
-from raftbook.vocabulary.records import AccountRecord, Instrument, KeyRecord, NodeRecord, Schedule, SessionRecord
+from raftbook.vocabulary.fields import Accounts, Added, Amount, Flag, Items, Text, Unit, Whole, added_in, without_none
+from raftbook.vocabulary.layouts import fault_of_stored, layout_of, stored
+from raftbook.vocabulary.records import (
+    AccountRecord,
+    AssetRecord,
+    Halt,
+    Instrument,
+    KeyRecord,
+    NodeRecord,
+    Schedule,
+    SessionRecord,
+)
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -72,8 +84,11 @@ def _matching(pattern: str) -> Meta:
     return Meta(pattern=rf"\A(?:{pattern})\Z")
 
 
-def _checked(declared: Any) -> Any:
-    """The type with which msgspec checks a field that is declared in this way (fields.py)."""
+def _checked(declared: Any, first_level: int = 0) -> Any:
+    """The type with which msgspec checks a field that is declared in this way (fields.py).
+
+    A field that was added up to `first_level` counts as one that the row has always had.
+    """
     hint, is_optional = without_none(declared)
     kind = getattr(hint, "__metadata__", (None,))[0]
     if isinstance(kind, Text):
@@ -93,20 +108,25 @@ def _checked(declared: Any) -> Any:
         hint = Annotated[tuple[account, ...], Meta(max_length=MOST_ACCOUNTS_OF_KEY)]
     elif kind is not None:
         hint = get_args(hint)[0]
+    if (added := added_in(declared)) is not None and added.level > first_level:
+        hint = Annotated[hint, added]
     return hint | None if is_optional else hint
 
 
-def _fields(record: type, **others: Any) -> dict[str, Any]:
+def _fields(record: type, first_level: int = 0, /, **others: Any) -> dict[str, Any]:
     """The checked type of each field, by its name. `others` replace some of them, or follow them."""
-    return {name: _checked(hint) for name, hint in get_type_hints(record, include_extras=True).items()} | others
+    hints = get_type_hints(record, include_extras=True)
+    return {name: _checked(hint, first_level) for name, hint in hints.items()} | others
 
 
-def _tuple_row(record: type, optional: int = 0, **others: Any) -> Any:
-    """A record as a row. Its last `optional` fields may be missing."""
+def _tuple_row(record: type, first_level: int = 0, /, **others: Any) -> Any:
+    """A record as a row. The `others` that are new stand before the fields that were added later."""
+    types = sorted(_fields(record, first_level, **others).items(), key=lambda field: added_in(field[1]) is not None)
+    later = [name for name, hint in types if added_in(hint) is not None]
     make: Any = NamedTuple
-    row = make(record.__name__, list(_fields(record, **others).items()))
-    row._field_defaults = dict.fromkeys(row._fields[len(row._fields) - optional :])
-    row.__new__.__defaults__ = (None,) * optional
+    row = make(record.__name__, types)
+    row._field_defaults = dict.fromkeys(later)
+    row.__new__.__defaults__ = (None,) * len(later)
     return row
 
 
@@ -117,7 +137,7 @@ if TYPE_CHECKING:
     _Reference: TypeAlias = str
     _Invitation: TypeAlias = str
     _ClientListId: TypeAlias = str
-    _ListedRow: TypeAlias = NewOrder
+    ListedRow: TypeAlias = NewOrder
     InstrumentRow: TypeAlias = Instrument
     IndicationRow: TypeAlias = Indication
     KeyRow: TypeAlias = KeyRecord
@@ -126,16 +146,19 @@ if TYPE_CHECKING:
     _SessionFields: TypeAlias = SessionRecord
     _Name: TypeAlias = str
     ScheduleRow: TypeAlias = Schedule
+    HaltRow: TypeAlias = Halt
+    AssetRow: TypeAlias = Any
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
     _ClientListId = _checked(fields.ClientListId)
-    _ListedRow = _tuple_row(NewOrder)
-    _SINCE_MONEY = len(Instrument._fields) - Instrument._fields.index("base_asset")
-    InstrumentRow = _tuple_row(Instrument, _SINCE_MONEY, taker_fee=_TakerFee | None)
+    # An order of a refused list always has the fields that orders had when lists came.
+    ListedRow = _tuple_row(NewOrder, FIRST_LEVELS[NewList])
+    InstrumentRow = _tuple_row(Instrument, taker_fee=Annotated[_TakerFee, Added(3)] | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
-    KeyRow, AccountRow, ScheduleRow = map(_tuple_row, (KeyRecord, AccountRecord, Schedule))
-    NodeRow = _tuple_row(NodeRecord, 2)
+    KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
+    ScheduleRow, HaltRow = map(_tuple_row, (Schedule, Halt))
+    AssetRow = _tuple_row(AssetRecord, came_in=_AnyAmount)
     _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
 
@@ -154,7 +177,7 @@ class TermsRow(_Row):
     stop_price: Positive | None
     display_quantity: Positive | None
     expire_time: Natural | None
-    spend: Positive | UnsetType = UNSET
+    spend: Annotated[Positive, Added(3)] | None = None
 
 
 def _order_fields(name: str, types: dict[str, Any], *optional: str) -> Any:
@@ -169,8 +192,8 @@ _OF_ORDER: Final = _fields(
     **dict.fromkeys(("order_id", "filled_quantity", "leaves_quantity", "notional", "visible_quantity"), Natural),
     symbol=str,
     entered=TermsRow | None,
-    maker_fee=_MakerFee | None,
-    taker_fee=_TakerFee | None,
+    maker_fee=Annotated[_MakerFee, Added(3)] | None,
+    taker_fee=Annotated[_TakerFee, Added(3)] | None,
 )
 _OrderFields: Any = _order_fields(
     "OrderFields",
@@ -192,6 +215,7 @@ _OF_REFUSED: Final = (
     dict.fromkeys(("client_order_id", "account", "symbol", "side", "order_type", "time_in_force", "post_only"))
     | {name: hint for name, hint in _fields(NewOrder).items() if name != "not_after"}
     | {"not_after": Natural, "reason": Reason, "detail": str | None}
+    | {"spend": Annotated[_DecimalNumber, Added(3)] | None}
 )
 _RefusedFields: Any = _order_fields("RefusedFields", _OF_REFUSED, "spend")
 
@@ -211,7 +235,7 @@ def _new_order(values: Iterable[Any]) -> NewOrder:
 class RefusedListRow(_Row):
     """A refused list, and the answer. It begins with an array, where a refused order has a text."""
 
-    orders: Annotated[list[_ListedRow], Meta(min_length=1, max_length=MOST_LIST_ORDERS)]
+    orders: Annotated[list[ListedRow], Meta(min_length=1, max_length=MOST_LIST_ORDERS)]
     client_list_id: _ClientListId
     list_type: ListType
     detail: str | None
@@ -240,8 +264,7 @@ class VenueRow(NamedTuple):
     `positions` has a PositionRow for each account that has traded and was not paid yet, in the order of their first
     trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
 
-    `halt` has the fields of a Halt. `unfinished` says whether the book is behind with its stops, and has the id and the
-    reason of each order that was canceled with many others and waits for its event. Both are left out if they can be.
+    `unfinished` is what feature level 5 has left to do (engine/trading/level5.py).
     """
 
     schedule: ScheduleRow | None
@@ -249,8 +272,8 @@ class VenueRow(NamedTuple):
     settlement_price: Natural | None
     turn: Natural | None
     positions: list[Any]
-    halt: tuple[TradingStatus, Natural, bool] | None = None
-    unfinished: tuple[bool, list[tuple[Positive, Reason]]] | None = None
+    halt: Annotated[HaltRow, Added(5)] | None = None
+    unfinished: Annotated[tuple[bool, list[tuple[Positive, Reason]]], Added(5)] | None = None
 
 
 class BookRow(_Row):
@@ -273,18 +296,10 @@ class BookRow(_Row):
     bids: Any
     asks: Any
     stops: Any
-    inactive: Any = ()
-    due_lists: tuple[Positive, ...] = ()
-    best_prices: tuple[tuple[Positive, Natural], ...] = ()
-    venue: VenueRow | UnsetType = UNSET
-
-
-class AssetRow(NamedTuple):
-    """The fields of an AssetRecord, and the deposits minus the withdrawals, in units of the asset."""
-
-    asset: _Asset
-    decimals: _Decimals
-    came_in: _AnyAmount
+    inactive: Annotated[Any, Added(4)] = None
+    due_lists: Annotated[list[Positive], Added(4)] | None = None
+    best_prices: Annotated[list[tuple[Positive, Natural]], Added(4)] | None = None
+    venue: Annotated[VenueRow, Added(4)] | None = None
 
 
 class BalanceRow(NamedTuple):
@@ -328,7 +343,8 @@ class AnsweredTransfer(NamedTuple):
 class MoneyRow(_Row):
     """What accounts have and may do. A snapshot has it only if one of the lists is not empty, or a field follows.
 
-    `assets` are in the order in which they were added. `balances` has a BalanceRow for what is not zero, sorted by
+    `assets` are in the order in which they were added, each with what `came_in`: its deposits minus its withdrawals.
+    `balances` has a BalanceRow for what is not zero, sorted by
     account and asset. `own_fees` are sorted by symbol and account. `accounts` lists those that are blocked or have a
     `cancel_at`, by account. `transfers` has each AnsweredTransfer, sorted by account, then the oldest first. From
     feature level 4 on, they are in the order in which they are forgotten.
@@ -356,7 +372,7 @@ class SessionRow(_Row):
     lost_below: Positive
     current: list[tuple[Positive, _Name]]
     retired: list[tuple[Positive, _Name, Positive]]
-    most_numbered: Positive | UnsetType = UNSET
+    most_numbered: Annotated[Positive, Added(5)] | None = None
 
 
 class ExchangeRow(_Row):
@@ -380,11 +396,11 @@ class ExchangeRow(_Row):
     books: list[BookRow]
     closed_orders: list[tuple[str, Any]]
     refused_orders: list[Any]
-    api_keys: tuple[Positive, list[KeyRow]] | UnsetType = UNSET
-    nodes: list[NodeRow] | UnsetType = UNSET
-    money: MoneyRow | UnsetType = UNSET
-    old_invitations: list[tuple[_Invitation, Natural]] | UnsetType = UNSET
-    sessions: tuple[Positive, list[Any]] | UnsetType = UNSET
+    api_keys: Annotated[tuple[Positive, list[KeyRow]], Added(1)] | None = None
+    nodes: Annotated[list[NodeRow], Added(2)] | None = None
+    money: Annotated[MoneyRow, Added(3)] | None = None
+    old_invitations: Annotated[list[tuple[_Invitation, Natural]], Added(4)] | None = None
+    sessions: Annotated[tuple[Positive, list[Any]], Added(4)] | None = None
 
 
 class TradesRow(_Row):
@@ -395,31 +411,28 @@ class TradesRow(_Row):
 
 
 _T = TypeVar("_T")
-_LEAST: Final[dict[type, int]] = {
-    row: len(row.__struct_fields__) - len(row.__struct_defaults__) for row in (OrderRow, RefusedOrderRow)
-}
 
 
-def read_row(kind: type[_T], data: object) -> _T:
-    """Raises ValueError, which names the field that is wrong."""
-    names: Any = getattr(kind, "__struct_fields__", None) or getattr(kind, "_fields", ())
+def read_row(kind: type[_T], data: object, level: int) -> _T:
+    """Reads a row of a snapshot of this feature level. Raises ValueError, which names the field that is wrong."""
     try:
         row = convert(data, kind)
     except ValidationError as error:
         place = re.search(r"\$\[(\d+)\]", str(error))
-        field = f"{names[int(place[1])]}: " if place else ""
+        field = f"{layout_of(cast('type', kind)).names[int(place[1])]}: " if place else ""
         raise ValueError(f"snapshot: {field}{error}") from error
-    values: Any = data
-    if values[-1] is None and len(values) > _LEAST.get(kind, len(names)):
-        raise ValueError(f"snapshot: {names[len(values) - 1]}: it is the last field and null, so it must be left out")
+    if (fault := fault_of_stored(row, data, level)) is not None:
+        raise ValueError(f"snapshot: {fault}")
     return row
 
 
-def write_row(kind: type[Struct], values: list[PlainValue]) -> list[PlainValue]:
-    """A row of these values. It ends before fields that have a default and are None."""
-    return without_unset(values, len(kind.__struct_fields__) - len(kind.__struct_defaults__))
+def write_row(kind: type, values: list[PlainValue], level: int) -> list[PlainValue]:
+    """The row that a snapshot of this feature level has for these values."""
+    layout = layout_of(kind)
+    assert len(values) == len(layout.names), f"give a value for each field of {layout.name}"
+    return layout.shortened(values, level)
 
 
-def plain(value: object) -> Any:
-    """A record, or a list of records, as lists of plain values."""
-    return decode_plain(encode_plain(without_unset(value, 0) if isinstance(value, Instrument) else value))
+def plain(value: object, level: int) -> Any:
+    """A record or a row, or a list of them, as a snapshot of this feature level has it."""
+    return decode_plain(encode_plain(stored(value, level)))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.order import Order
-from raftbook.vocabulary.snapshot_rows import SessionRow, plain, read_row
+from raftbook.vocabulary.snapshot_rows import SessionRow, plain, read_row, write_row
 from raftbook.vocabulary.turns import let_others_run
 
 if TYPE_CHECKING:
@@ -15,28 +15,29 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 
-def rows_of_sessions(sessions: Sessions) -> list[PlainValue]:
+def rows_of_sessions(sessions: Sessions, level: int) -> list[PlainValue]:
     """O(reports, and names log names)."""
-    return [_row_of(session) for session in sessions.by_id.values()]
+    return [_row_of(session, level) for session in sessions.by_id.values()]
 
 
-def _row_of(session: Session) -> list[PlainValue]:
+def _row_of(session: Session, level: int) -> list[PlainValue]:
     outbox = session.outbox
     reports: list[PlainValue] = [*outbox.all_reports()]
     row: list[PlainValue] = [
-        plain(session.record()),
+        plain(session.record(), level),
         reports,
-        plain([*outbox.spans]),
+        [[*span] for span in outbox.spans],
         outbox.lost_below,
-        plain(sorted(session.current.items())),
+        [[order_id, name] for order_id, name in sorted(session.current.items())],
         [[report, name, session.names[name]] for report, name in session.retired],
+        outbox.most_numbered,
     ]
-    return row if outbox.most_numbered is None else [*row, outbox.most_numbered]
+    return write_row(SessionRow, row, level)
 
 
 def restore_sessions(state: State, sessions: Sessions, last_id: int, rows: list[object]) -> None:
     """Call this after the orders are restored. Raises ValueError for what no snapshot has."""
-    restored = [_session_of(state, read_row(SessionRow, fields)) for fields in rows]
+    restored = [_session_of(state, read_row(SessionRow, fields, state.feature_level)) for fields in rows]
     report_count = sum(session.outbox.count for session in restored)
     for session in restored:
         if session.session_id <= sessions.last_id:
@@ -64,7 +65,7 @@ def _session_of(state: State, row: SessionRow) -> Session:
     outbox.end = outbox.first
     for raw in row.reports:
         outbox.add(raw)
-    outbox.most_numbered = row.most_numbered if isinstance(row.most_numbered, int) else None
+    outbox.most_numbered = row.most_numbered
     outbox.mark_number = record.mark_number
     outbox.mark_report = record.mark_report
     outbox.sends_reports = record.sends_reports

@@ -37,14 +37,14 @@ from raftbook.vocabulary.event_bytes import (
     add_fields,
     array_head,
     encode_plain,
-    without_unset,
     write_integer,
     write_malformed,
     write_refused_command,
     write_text,
 )
-from raftbook.vocabulary.events import EVENT_CLASSES, LEAST_FIELDS, Trade, place_of
+from raftbook.vocabulary.events import EVENT_CLASSES, Trade, place_of
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
+from raftbook.vocabulary.layouts import layout_of
 from raftbook.vocabulary.types import MAX_INTEGER, VENUE_LEVEL, EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
-_TRADE_HEAD: Final = array_head(LEAST_FIELDS[Trade]) + bytes((TRADE,))
+_TRADE_HEAD: Final = array_head(layout_of(Trade).least) + bytes((TRADE,))
 _FEES: Final[i64] = place_of(Trade, "maker_fee")
 _FEE_ASSETS: Final[i64] = place_of(Trade, "maker_fee_asset")
 _CLOSED: Final[i64] = place_of(Trade, "maker_closed_quantity")
@@ -582,7 +582,7 @@ class Journal:
         self.instrument_event(STATUS_CHANGED, book, reason)
 
     def instrument_event(self, kind: int, book: OrderBook, reason: Reason | None) -> None:
-        self.book_event(kind, book, without_unset(book.instrument, 0), book.status, reason)
+        self.book_event(kind, book, book.instrument, book.status, reason)
 
     def auction_event(self, kind: int, book: OrderBook, outcome: Indication) -> None:
         """`indicative_changed`: what an uncross would do; `auction_uncrossed`: what it did."""
@@ -627,7 +627,7 @@ class Journal:
     def _write(self, fields: tuple[object, ...]) -> bytes:
         """Write an event that is rare enough to be encoded by a library. Returns its bytes."""
         self.event_count += 1
-        least = LEAST_FIELDS[EVENT_CLASSES[cast("int", fields[0])]]
-        event: bytes = encode_plain(fields if len(fields) == least else without_unset(fields, least))
+        layout = layout_of(EVENT_CLASSES[cast("int", fields[0])])
+        event: bytes = encode_plain(layout.stored(fields, self.feature_level))
         self._out.write(event)
         return event

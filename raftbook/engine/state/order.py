@@ -817,7 +817,7 @@ def terms_of(row: OrderRow | TermsRow) -> Terms:
         _or_missing(row.display_quantity),
         _or_missing(row.expire_time),
     )
-    if isinstance(row, TermsRow) and isinstance(row.spend, int):
+    if isinstance(row, TermsRow) and row.spend is not None:
         terms.spend = row.spend
     return terms
 

@@ -254,7 +254,7 @@ class State:
 
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""
-        row = read_row(OrderRow, self.registry.closed.row(closed))
+        row = read_row(OrderRow, self.registry.closed.row(closed), self.feature_level)
         order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, SteadyDict()))
         order.closed = closed
         return order

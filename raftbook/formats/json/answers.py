@@ -23,6 +23,7 @@ from raftbook.vocabulary.events import EVENT_CLASSES, OrderState, Rejection
 from raftbook.vocabulary.fields import Account as Account_
 from raftbook.vocabulary.fields import (
     Accounts,
+    Added,
     Amount,
     ClientOrderId,
     Index,
@@ -64,6 +65,8 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
     """The type of a field of a record in JSON, and whether the field may be missing."""
     hint, is_optional = without_none(hint)
     arguments = get_args(hint)
+    if get_origin(hint) is Annotated and isinstance(arguments[1], Added):
+        hint = arguments[0]
     if hint is bool or arguments[:1] == (bool,):
         return Literal[True], True
     if get_origin(hint) is Annotated:

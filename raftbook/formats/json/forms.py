@@ -97,7 +97,7 @@ def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tu
         orders: Any = list
         hint = Annotated[orders[LIST_ORDER], Meta(extra_json_schema={"minItems": 1, "maxItems": MOST_LIST_ORDERS})]
     if field.added is not None:
-        level, description = field.added
+        level, description = field.added.level, field.added.description
         hint = Annotated[hint, Meta(description=f"{description} From feature level {level} on.")]
     return (name, hint | None, None) if is_optional else (name, hint)
 
