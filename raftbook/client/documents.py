@@ -148,6 +148,7 @@ EventName: TypeAlias = Literal[
     "limits_rejected",
     "book_cleared",
     "clear_rejected",
+    "account_limits_changed",
 ]
 
 
@@ -931,6 +932,7 @@ class Event(TypedDict, total=False):
     to_account: str
     cancel_at: int
     credit_limit: str
+    allowance: int
     timeout_s: int
     orders: list[RefusedListOrder]
     session_id: int

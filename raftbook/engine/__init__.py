@@ -15,7 +15,7 @@ Each file imports only files that stand below it:
     contracts.py                `settle`, and paying the holders
     schedules.py                `set_schedule`, and the steps that the clock takes
     trading_status.py           instruments, their fees, limits and status, the end of an auction
-    controls.py                 accounts that are blocked, and `cancel_after`
+    controls.py                 accounts that are blocked, `cancel_after`, and `set_account_limits`
     funds.py                    commands about assets, transfers and credit
     api_keys.py                 commands about API keys
     nodes.py                    which nodes belong to the cluster, and which of them should vote
@@ -31,7 +31,8 @@ Each file imports only files that stand below it:
     sessions/session.py         one session: its connection, and the names of its orders
     sessions/outbox.py          its latest reports, and the outgoing numbers that they had
 
-    trading/mass_endings.py     ends many orders, over several entries if need be
+    trading/level5.py           the rules that only feature level 5 has; skip it unless you read old logs
+    trading/mass_endings.py     ends many orders: mass cancels and expiry
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          the one price for a whole gathered book, and the trades at it
     trading/triggers.py         stops and exits: they wait for their turn, and run as arriving orders
@@ -46,6 +47,7 @@ Each file imports only files that stand below it:
     state/outcome.py            what a plain call led to
     state/request.py            a command about an order, read where it stands in the log
     state/registry.py           every order that is known, by its id, and the live ones by account
+    state/account_limits.py     the limits of accounts, and what each has used
     state/closed_orders.py      orders that have ended, and how long they are known
     state/refused_orders.py     refused new orders, so that no copy of one is accepted later
     state/timetable.py          the next step of each instrument, and the contracts that are to be paid
@@ -110,6 +112,7 @@ from raftbook.vocabulary.commands import (
     ReplaceOrder,
     RevokeKey,
     Run,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -124,6 +127,7 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.events import (
     AccountEvent,
+    AccountLimitsEvent,
     AssetEvent,
     AuctionEvent,
     BookCleared,
@@ -150,6 +154,7 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.fields import Offset, Phase
 from raftbook.vocabulary.records import (
+    AccountLimits,
     AccountRecord,
     AssetRecord,
     BalanceRecord,
@@ -158,6 +163,7 @@ from raftbook.vocabulary.records import (
     NodeRecord,
     PositionRecord,
     Schedule,
+    UsageRecord,
 )
 from raftbook.vocabulary.types import (
     AccountStatus,
@@ -188,6 +194,8 @@ __all__ = [
     "BUY",
     "SELL",
     "AccountEvent",
+    "AccountLimits",
+    "AccountLimitsEvent",
     "AccountRecord",
     "AccountStatus",
     "AddAsset",
@@ -252,6 +260,7 @@ __all__ = [
     "SelfTrades",
     "SessionEvent",
     "SessionRejection",
+    "SetAccountLimits",
     "SetAccountStatus",
     "SetCredit",
     "SetFees",
@@ -271,6 +280,7 @@ __all__ = [
     "TransferType",
     "Trigger",
     "Uncross",
+    "UsageRecord",
     "Weekday",
     "Withdraw",
     "is_compiled",

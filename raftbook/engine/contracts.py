@@ -59,7 +59,7 @@ def settlement_price(book: OrderBook, entered: Number) -> int | Refusal:
 
 
 def pay_holders(state: State) -> None:
-    """As many as one entry may pay. A contract waits until its last order has ended, since that holds money."""
+    """As many as one entry may pay. At feature level 5, a contract waits until its last order has ended."""
     unpaid = state.timetable.unpaid
     left = PAYOUTS_PER_ENTRY
     while unpaid and left > 0 and unpaid[0].is_empty:

@@ -1,6 +1,6 @@
-"""Controls of accounts: the kill switch (`blocked`), and the dead man's switch (`cancel_after`).
+"""Controls of accounts: the kill switch (`blocked`), the dead man's switch (`cancel_after`), and limits.
 
-Both cancel all orders of an account, in every instrument and whatever its trading status.
+Both switches cancel all orders of an account, in every instrument and whatever its trading status.
 """
 
 from __future__ import annotations
@@ -8,12 +8,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raftbook.engine.trading.mass_endings import cancel_groups
-from raftbook.vocabulary.codes import ACCOUNT_CHANGED, BLOCKED
+from raftbook.vocabulary.codes import ACCOUNT_CHANGED, ACCOUNT_LIMITS_CHANGED, BLOCKED
+from raftbook.vocabulary.records import AccountLimits
 from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.commands import CancelAfter, SetAccountStatus
+    from raftbook.vocabulary.commands import CancelAfter, SetAccountLimits, SetAccountStatus
     from raftbook.vocabulary.records import AccountRecord
 
 
@@ -21,6 +22,12 @@ def set_account_status(state: State, command: SetAccountStatus) -> None:
     if command.status == BLOCKED:
         _cancel_orders(state, command.account, Reason.ACCOUNT_BLOCKED)
     _change(state, state.account_record(command.account)._replace(status=command.status))
+
+
+def set_account_limits(state: State, command: SetAccountLimits) -> None:
+    limits, name = state.registry.limits, command.account
+    limits.change(AccountLimits(name, command.max_open_orders, command.allowance))
+    state.journal.changed(ACCOUNT_LIMITS_CHANGED, name, limits.most_orders(name), limits.allowance(name))
 
 
 def cancel_after(state: State, command: CancelAfter) -> None:

@@ -6,7 +6,7 @@ is one that raises the feature level beyond what this release knows. An Assertio
 
 A program that uses the engine as a library can also make plain calls, such as `limit`. Each is an entry of one command.
 
-Schedules take their steps, orders expire, and unfinished work goes on before the first command is executed. Settled
+Schedules take their steps and orders expire before the first command is executed. Settled
 contracts are paid after the last. The indications of auctions come at the end: all commands of an entry have the same
 log time, so an auction has one indication for it.
 """
@@ -22,7 +22,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.engine.api_keys import create_key, revoke_key
 from raftbook.engine.contracts import pay_holders, positions_in, settle
-from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_status
+from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_limits, set_account_status
 from raftbook.engine.funds import add_asset, set_credit, transfer
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.invariants import check_state
@@ -46,8 +46,8 @@ from raftbook.engine.snapshot import restore_into, take_snapshot
 from raftbook.engine.state.order import Order, Terms
 from raftbook.engine.state.state import State
 from raftbook.engine.trading.auction import indication
-from raftbook.engine.trading.mass_endings import cancel_left_over, expire_orders
-from raftbook.engine.trading.triggers import run_books_behind
+from raftbook.engine.trading.level5 import Level5, level5_of
+from raftbook.engine.trading.mass_endings import expire_orders
 from raftbook.engine.trading_status import add_instrument, clear_book, set_fees, set_limits, set_status, uncross_auction
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary import decode_command, encode_command
@@ -94,6 +94,7 @@ from raftbook.vocabulary.commands import (
     RemoveNode,
     RevokeKey,
     SessionCommand,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -119,6 +120,7 @@ from raftbook.vocabulary.types import (
     NO_ORIGIN,
     SESSIONS_LEVEL,
     VENUE_LEVEL,
+    WORK_LEVEL,
     OrderStatus,
     Reason,
     Side,
@@ -134,12 +136,21 @@ if TYPE_CHECKING:
     from raftbook.engine.state.outcome import Outcome
     from raftbook.vocabulary.commands import Entry
     from raftbook.vocabulary.events import Indication, OrderState
-    from raftbook.vocabulary.records import AssetRecord, BalanceRecord, PositionRecord, Schedule
+    from raftbook.vocabulary.records import (
+        AccountLimits,
+        AssetRecord,
+        BalanceRecord,
+        PositionRecord,
+        Schedule,
+        UsageRecord,
+    )
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 _GTC: Final = TimeInForce.GTC
 _IOC: Final = TimeInForce.IOC
 _place: Final = attrgetter("place")
+_OF_SHORT_SEARCH: Final = (Reason.TOO_MANY_MATCHES, Reason.QUANTITY_TOO_SMALL)
+"""An order for an amount can get these only because its search was cut short."""
 
 
 def _order_id(order: Order | bytes) -> int:
@@ -162,9 +173,12 @@ def _raise_level(state: Exchange, command: RaiseLevel) -> None:
             f"entry {state.journal.log_index} of the log raises the feature level to {command.level}, but this release "
             f"of raftbook knows only the levels up to {NEWEST_LEVEL}; install the release that the other nodes run"
         )
+    level5 = level5_of(state)
     state.feature_level = max(state.feature_level, command.level)
-    state.journal.changed(LEVEL_RAISED, state.feature_level)
     state.sessions.measure_room(state)
+    if level5 is not None and state.feature_level > WORK_LEVEL:
+        level5.finish(state)
+    state.journal.changed(LEVEL_RAISED, state.feature_level)
     state.rechecks_auctions = len(state.journal.auctions) > 0
 
 
@@ -192,6 +206,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     Settle: settle,
     SetLimits: set_limits,
     ClearBook: clear_book,
+    SetAccountLimits: set_account_limits,
 }
 """What carries out each command that is not about one order or a list."""
 
@@ -206,7 +221,7 @@ class Exchange(State):
     `feature_level` is the level to begin with. The log can raise it. `sessions` are those of FIX.
     """
 
-    __slots__ = ("_is_cut", "_is_divisible", "sessions")
+    __slots__ = ("_is_cut", "_is_divisible", "_owes_command", "sessions")
 
     def __init__(
         self, *, closed_orders_kept: int = CLOSED_ORDERS_KEPT, most_keys: int = MOST_KEYS, feature_level: int = 1
@@ -216,6 +231,15 @@ class Exchange(State):
         self.sessions = Sessions()
         self._is_divisible = False
         self._is_cut = False
+        self._owes_command = False
+
+    def _choose_rules(self) -> None:
+        registry = self.registry
+        if self.feature_level == WORK_LEVEL:
+            registry.level5 = level5 = level5_of(self) or Level5(self.books, registry, self.journal)
+            level5.set_limits(self.work_limits)
+        else:
+            registry.level5, registry.most_looks = None, MAX_INTEGER
 
     # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. A contract's
     # prices count from its floor. An argument that no node would take raises TypeError or ValueError, and nothing
@@ -375,12 +399,15 @@ class Exchange(State):
         self.journal.begin(log_index, timestamp)
         self.registry.looks = 0
         self._is_divisible, self._is_cut = is_divisible, False
+        self._owes_command = self.registry.level5 is None
         if self._expire():
             self._end_without_command()
 
     def _must_cut(self) -> bool:
         """Whether the entry leaves out the next command, and all after it."""
-        if self._is_divisible and (
+        if self._owes_command:
+            self._owes_command = False
+        elif self._is_divisible and (
             self.journal.event_count >= self.most_entry_events or self.registry.looks >= self.most_entry_looks
         ):
             self._is_cut = True
@@ -390,7 +417,7 @@ class Exchange(State):
         """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
         journal = self.journal
         if self.refused_orders.accounts:
-            self.refused_orders.forget_expired(journal.time, journal.room)
+            self.refused_orders.forget_expired(journal.time, MAX_INTEGER if journal.is_call else self.most_forgotten)
         next_expiry = self.next_expiry
         if next_expiry is None or next_expiry > journal.time:
             return False
@@ -401,8 +428,8 @@ class Exchange(State):
             run_step(self, step)
             journal.set_time(now)
         self._end_orders_due(now)
-        run_books_behind(self.registry, journal)
-        cancel_left_over(self)
+        if (level5 := level5_of(self)) is not None:
+            level5.go_on()
         forget_idle_sessions(self, self.sessions)
         return journal.event_count > 0
 
@@ -541,13 +568,11 @@ class Exchange(State):
 
     @property
     def has_unfinished_work(self) -> bool:
-        """Whether the next entry goes on with orders that are ending, stops that are due, or holders to pay. O(1)."""
-        registry = self.registry
-        if registry.has_ending:
-            expiry = registry.expiries.next_time
-            if registry.ending_count > 0 or (expiry is not None and expiry <= self.journal.time):
-                return True
-        return len(self.journal.behind) > 0 or (self.timetable.is_used and len(self.timetable.unpaid) > 0)
+        """Whether the next entry goes on with holders to pay, or with what feature level 5 has left. O(1)."""
+        level5 = level5_of(self)
+        if level5 is not None and level5.has_unfinished_work:
+            return True
+        return self.timetable.is_used and len(self.timetable.unpaid) > 0
 
     @property
     def next_expiry(self) -> int | None:
@@ -597,6 +622,23 @@ class Exchange(State):
         """What is not zero, sorted by account and asset. O(1) for an account, O(accounts log accounts) for all."""
         return self.funds.balances(self.registry, account, asset)
 
+    @property
+    def venue_limits(self) -> AccountLimits:
+        """The limits of all accounts that have none of their own. An exchange has none until a command sets them."""
+        return self.registry.limits.venue
+
+    def usage(self, account: str, now: int = 0) -> UsageRecord:
+        """The account's limits, and what it takes of them. Log time stands still without entries, so give `now`."""
+        registry = self.registry
+        return registry.limits.usage(account, registry.accounts.get(account), max(now, self.time))
+
+    def usages(self, now: int = 0) -> list[UsageRecord]:
+        """Those of the accounts with live orders, own limits or used allowance, by name. O(accounts log accounts)."""
+        limits = self.registry.limits
+        names = [name for name, account in self.registry.accounts.items() if account.order_count > 0]
+        names += [*limits.own, *limits.in_use(max(now, self.time))]
+        return [self.usage(name, now) for name in sorted(dict.fromkeys(names))]
+
     def order(self, order_id: SupportsIndex) -> OrderState | None:
         """An open or remembered order, None if there never was one or it is forgotten. O(1)."""
         return _state_of(self.registry.orders.get(index(order_id)))
@@ -614,8 +656,24 @@ class Exchange(State):
             return None
         return min(self.books[order.symbol].trail_of(order).trigger_price(order), MAX_INTEGER)
 
-    def refusal_of(self, command: NewOrder | NewList) -> Refusal | None:
-        """Why the order or list would be refused now, if its client order ids were new. This changes nothing."""
+    def refusal_of(self, command: NewOrder | NewList, most_looks: int = MAX_INTEGER) -> Refusal | None:
+        """Why the order or list would be refused now, if its client order ids were new. This changes nothing.
+
+        A market order looks at no more than `most_looks` resting orders. What depends on the others is not checked.
+        """
+        registry = self.registry
+        usual, looks_before = registry.most_looks, registry.looks
+        registry.most_looks = min(usual, most_looks)
+        try:
+            refusal = self._refusal_of(command)
+        finally:
+            registry.most_looks = usual
+        is_cut_short = registry.looks - looks_before == most_looks
+        if refusal is not None and is_cut_short and refusal.reason in _OF_SHORT_SEARCH:
+            return None
+        return refusal
+
+    def _refusal_of(self, command: NewOrder | NewList) -> Refusal | None:
         checked = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
         if isinstance(checked, NewList):
             return judge_list(self, checked, requests_of(self, checked))

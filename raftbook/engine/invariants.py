@@ -15,10 +15,11 @@ from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.level_tree import Branch
-from raftbook.engine.state.order import Order, Tail, entered_in, number_in
+from raftbook.engine.state.order import Order, Tail, entered_in, later_tips, number_in
 from raftbook.engine.state.order_book import Ladder
 from raftbook.engine.state.refused_orders import content_of, first_order
 from raftbook.engine.trading.auction import indication
+from raftbook.engine.trading.level5 import level5_of
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.vocabulary.codes import (
     AUCTION,
@@ -97,8 +98,8 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     if not trust_closed:
         _check_closed_orders(registry)
     _check_refused_orders(state)
-    resting_count, behind = 0, state.journal.behind
-    require(state.feature_level >= WORK_LEVEL or not (behind or registry.has_ending), "unfinished work needs its level")
+    resting_count, level5 = 0, level5_of(state)
+    behind = {} if level5 is None else level5.behind
     for book in state.books.values():
         resting_count += _check_book(book, registry, book.phase in (TRADING, AUCTION) and book.place not in behind)
     _check_bought_equals_sold(state, net_quantity)
@@ -335,11 +336,11 @@ def _check_pair(order: Order, other: Order) -> None:
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:
     """`expiring` are the live orders that expire."""
-    expiries = state.registry.expiries
+    expiries, level5 = state.registry.expiries, state.registry.level5
     require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
     for order in expiring:
         require(order in expiries, f"order {order.order_id}: listed by its expiry")
-        is_in_time = order.expire_time > state.journal.time or state.registry.is_ending(order)
+        is_in_time = order.expire_time > state.journal.time or (level5 is not None and level5.is_ending(order))
         require(is_in_time, f"order {order.order_id}: ended when its time had come")
 
 
@@ -353,9 +354,10 @@ def _check_registry(registry: OrderRegistry) -> None:
             registry.closed.by_account.get(name) is (account.closed_orders or None),
             f"account {name}: it knows its closed orders",
         )
-        previous_id = 0
+        previous_id = tips = 0
         for client_order_id, order in account.open_orders.items():
             let_others_run()
+            tips += later_tips(order.quantity, order.display_quantity)
             if previous_id >= order.order_id:
                 raise broken(f"account {name}: open orders are in order-id order")
             previous_id = order.order_id
@@ -368,6 +370,8 @@ def _check_registry(registry: OrderRegistry) -> None:
             earlier = account.closed_orders.get(client_order_id)
             if earlier is not None and _generation(earlier) >= number_in(order.tail, "generation"):
                 raise broken(f"account {name}: a client order id is unique among open and remembered orders")
+        if (account.order_count, account.later_tips) != (len(account.open_orders), tips):
+            raise broken(f"account {name}: its live orders and their tips are counted")
         listed += len(account.open_orders)
     require(
         listed + sum(map(len, registry.closed.by_account.values())) == len(orders),
@@ -381,7 +385,7 @@ def _check_registry(registry: OrderRegistry) -> None:
 
 def _check_groups(state: State) -> None:
     registry = state.registry
-    ending_count = book_count = 0
+    book_count = 0
     for name, account in registry.accounts.items():
         lasts: dict[OrderGroup, Order] = {}
         counts: dict[OrderGroup, int] = {}
@@ -399,11 +403,10 @@ def _check_groups(state: State) -> None:
                 trailing[order.symbol] = trailing.get(order.symbol, 0) + 1
         in_books: dict[str, int] = {}
         for group, count in counts.items():
-            is_listed = (group in group.in_book.groups) == (group.reason is None)
+            is_listed = (group in group.in_book.groups) == (group.reason is None or registry.level5 is None)
             if group.count != count or group.last is not lasts[group] or not is_listed:
                 raise broken(f"account {name}: a group counts its orders, and is listed unless they are ending")
             in_books[group.in_book.symbol] = in_books.get(group.in_book.symbol, 0) + count
-            ending_count += 0 if group.reason is None else count
         for symbol, in_book in account.in_books.items():
             book_count += 1
             if (in_book.count, in_book.trailing_count) != (in_books.get(symbol, 0), trailing.get(symbol, 0)):
@@ -414,7 +417,6 @@ def _check_groups(state: State) -> None:
             if most is not None and in_book.count > most and state.feature_level < VENUE_LEVEL:  # Then it can fall.
                 raise broken(f"account {name}: no more live orders than allowed")
     require(book_count == sum(map(len, registry.in_books.values())), "an instrument knows no other accounts")
-    require(ending_count == registry.ending_count, "the orders that are ending are counted")
 
 
 def _check_closed_orders(registry: OrderRegistry) -> None:
@@ -776,6 +778,9 @@ def _check_transfers(state: State) -> None:
 def _check_accounts(state: State) -> None:
     records = state.accounts
     require(state.feature_level > 2 or not (records or state.funds.assets), "there is money from feature level 3 on")
+    limits = state.registry.limits
+    for name in limits.in_use(state.journal.time):
+        require(limits.allowance(name) > 0, f"account {name}: it uses an allowance only if it has one")
     cancel_times = [(record.cancel_at, name) for name, record in records.items() if record.cancel_at is not None]
     require(state.cancel_times == sorted(cancel_times), "each `cancel_after` is listed by its time")
     for name, record in records.items():

@@ -1,7 +1,7 @@
 """What becomes of a `new_list`: recognize, judge, carry out. Its orders are accepted together, or not at all.
 
 A list is recognized and checked like an order (order_commands.py), up to its symbol. Then come its shape, each of its
-orders, and the funds of the whole list. trading/endings.py and trading/triggers.py say how it runs.
+orders, and the funds and limits for the whole list. trading/endings.py and trading/triggers.py say how it runs.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from raftbook.engine.order_commands import (
     refuse,
     register,
 )
-from raftbook.engine.state.order import Order, OrderList, Terms, tail_with
+from raftbook.engine.state.order import Order, OrderList, Terms, later_tips, tail_with
 from raftbook.engine.trading.settlement import (
     at_market,
     free_funds,
@@ -66,7 +66,11 @@ def new_list(state: State, command: NewList) -> bytes:
         if isinstance(request.known_order, Order) and not state.is_late(command.not_after):
             refuse(state, LIST_REJECTED, _of_order(request, ID_STILL_LIVE), requests[0], request.known_order)
             return _array_of([])
+    registry = state.registry
+    looks_before = registry.looks
     refusal = judge_list(state, command, requests)
+    if registry.looks != looks_before:
+        registry.limits.use(command.account, registry.looks - looks_before, state.journal.time)
     if refusal is not None:
         refuse(state, LIST_REJECTED, refusal, requests[0], None)
         return _array_of([])
@@ -145,7 +149,15 @@ def judge_list(state: State, command: NewList, requests: list[Request]) -> Refus
             return _of_order(request, terms)
     if command.list_type != ListType.OTO and requests[-2].terms.quantity != requests[-1].terms.quantity:
         return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)
-    return None if settlement is None else _lack_of_funds(requests, book, settlement)
+    refusal = None if settlement is None else _lack_of_funds(requests, book, settlement)
+    return refusal or _beyond_limits(state, requests)
+
+
+def _beyond_limits(state: State, requests: list[Request]) -> Refusal | None:
+    limits, name, account = state.registry.limits, requests[0].account, requests[0].known_account
+    tips = sum([later_tips(request.terms.quantity, request.terms.display_quantity) for request in requests])
+    refusal = limits.refusal_of_orders(name, account, len(requests))
+    return refusal or (limits.refusal_of_tips(name, account, tips, state.journal.time) if tips > 0 else None)
 
 
 def _fault_of_shape(command: NewList, *, is_spot: bool) -> str | None:

@@ -9,6 +9,7 @@ A command is judged in this order, and the first refusal names the reason:
 3. What it names: the symbol (`unknown_symbol`), the order (`unknown_order`).
 4. The trading status: halted permits cancels only, closed nothing, an auction no order that trades at once or never.
 5. Its terms (validation.py).
+6. The limits of its account (state/account_limits.py). An order that would search the book is checked before step 5.
 
 A refused new order takes no order id, and its client order id stays free for an order with other content. It is
 remembered until its `not_after` has passed, so that no copy of it under way is accepted later (refused_orders.py).
@@ -22,14 +23,21 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Leg
-from raftbook.engine.state.order import Order, Terms, number_in
+from raftbook.engine.state.order import Order, Terms, later_tips, number_in
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
 from raftbook.engine.trading.settlement import refusal_in_contract, refusal_of_list
 from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
-from raftbook.engine.trading.validation import has, judge_new_order, judge_replace, refusal_of_change, repeats
+from raftbook.engine.trading.validation import (
+    could_wait,
+    has,
+    judge_new_order,
+    judge_replace,
+    refusal_of_change,
+    repeats,
+)
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -39,6 +47,7 @@ from raftbook.vocabulary.codes import (
     ENDED,
     FOK,
     INACTIVE,
+    MARKET,
     NONE,
     OPEN,
     ORDER_ACCEPTED,
@@ -94,13 +103,16 @@ def new_order(state: State, request: Request) -> Order | None:
     if isinstance(request.known_order, Order) and not request.is_late(state.journal.time):
         refuse(state, ORDER_REJECTED, ID_STILL_LIVE, request, request.known_order)
         return request.known_order
+    registry, journal = state.registry, state.journal
+    looks_before = registry.looks
     terms = judge_order(state, request)
+    if registry.looks != looks_before:
+        registry.limits.use(request.account, registry.looks - looks_before, journal.time)
     if not isinstance(terms, Terms):
         refuse(state, ORDER_REJECTED, terms, request, None)
         return None
     book = request.book
     assert book is not None, "no order of an unknown symbol has terms"
-    registry, journal = state.registry, state.journal
     order = register(state, request, book, terms)
     journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
     if order.status == OPEN:
@@ -133,7 +145,35 @@ def judge_order(state: State, request: Request) -> Terms | Refusal:
         reason = _refused_by_status(request, book)
         if reason is not None:
             return Refusal(reason, None)
+    if state.registry.limits.is_on:
+        return _judge_within_limits(state, request, book)
     return judge_new_order(request, book, state.registry, state.journal.time)
+
+
+def _judge_within_limits(state: State, request: Request, book: OrderBook) -> Terms | Refusal:
+    """list_commands.py counts the orders and the tips of a list together."""
+    limits, name, account, time = state.registry.limits, request.account, request.known_account, state.journal.time
+    refusal = limits.refusal_to_search(name, time) if _searches(request, book) else None
+    if refusal is not None:
+        return refusal
+    terms = judge_new_order(request, book, state.registry, time)
+    if not isinstance(terms, Terms) or request.place != NONE:
+        return terms
+    refusal = limits.refusal_of_orders(name, account, 1)
+    if refusal is not None and could_wait(request, row_of(request.order_type), book):
+        return refusal
+    if terms.display_quantity == NONE:
+        return terms
+    return limits.refusal_of_tips(name, account, later_tips(terms.quantity, terms.display_quantity), time) or terms
+
+
+def _searches(request: Request, book: OrderBook) -> bool:
+    """Whether the order looks through the book before it trades."""
+    if request.time_in_force == FOK:
+        return True
+    if request.order_type != MARKET or not book.listing.is_spot or request.is_exit:
+        return False
+    return request.side == BUY or has(request, "proceeds")
 
 
 def register(state: State, request: Request, book: OrderBook, terms: Terms) -> Order:
@@ -259,7 +299,8 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
         return refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
     if not isinstance(known, Order):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
-    if state.registry.is_ending(known):
+    registry, journal = state.registry, state.journal
+    if registry.level5 is not None and registry.level5.is_ending(known):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known, "the order has expired or was canceled")
     book = state.books[known.symbol]
     if book.phase not in (TRADING, AUCTION):
@@ -267,11 +308,12 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     terms = judge_replace(request, known, book, state.journal.time)
     if not isinstance(terms, Terms):
         return refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
-    registry, journal = state.registry, state.journal
     if terms.quantity <= known.filled_quantity:
         end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, journal)
     elif known.order_list is not None:
         _replace_in_list(state, known, known.order_list, book, terms)
+    elif terms.display_quantity != NONE and (refusal := _lack_of_allowance(state, [(known, terms)])) is not None:
+        refuse_change(state, REPLACE_REJECTED, refusal.reason, known, refusal.detail)
     elif _change(state, known, book, terms):
         if known.status == OPEN:
             arrive(known, book, registry, journal)
@@ -294,7 +336,7 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
         if refusal is not None:
             name = partner.client_order_id.decode()
             refusal = Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
-    refusal = refusal or _lack_of_funds(order_list, changes)
+    refusal = refusal or _lack_of_funds(order_list, changes) or _lack_of_allowance(state, changes)
     if refusal is not None:
         refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)
         return
@@ -322,6 +364,19 @@ def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) ->
     return refusal or refusal_of_list(settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote)
 
 
+def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refusal | None:
+    """A replace that makes no iceberg larger and no tip smaller is always taken."""
+    grows = False
+    more: int = 0
+    for order, terms in changes:
+        tips = later_tips(terms.quantity, terms.display_quantity)
+        more += tips - later_tips(order.quantity, order.display_quantity)
+        keeps_tip = NONE < order.display_quantity <= terms.display_quantity
+        grows = grows or (tips > 0 and (terms.quantity > order.quantity or not keeps_tip))
+    account = changes[0][0].account
+    return state.registry.limits.refusal_of_tips(account.name, account, more, state.journal.time) if grows else None
+
+
 def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
     """Give the order its new terms, and say whether it has lost its place."""
     order.keep_entered_terms()
@@ -338,11 +393,9 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
     if terms.expire_time != order.expire_time:
         state.registry.expiries.move(order, terms.expire_time)
     order.price = terms.price
-    order.quantity = terms.quantity
     order.stop_price = terms.stop_price
-    order.display_quantity = terms.display_quantity
     order.leaves_quantity = terms.quantity - order.filled_quantity
-    order.renew_text()
+    order.resize(terms.quantity, terms.display_quantity)
     state.journal.order_event(ORDER_REPLACED, book, order, None, NONE)
     return moves
 

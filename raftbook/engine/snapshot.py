@@ -26,6 +26,7 @@ from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
 from raftbook.engine.state.closed_orders import closed_of_row, row_of_closed
 from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of, terms_of
 from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.trading.level5 import level5_of
 from raftbook.engine.trading.limits import fault_of_range
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
@@ -35,13 +36,23 @@ from raftbook.vocabulary.commands import NewList
 from raftbook.vocabulary.event_bytes import decode_plain
 from raftbook.vocabulary.events import Indication, OrderState, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, Halt, Instrument, KeyRecord, NodeRecord, Schedule
+from raftbook.vocabulary.records import (
+    AccountLimits,
+    AccountRecord,
+    AssetRecord,
+    Halt,
+    Instrument,
+    KeyRecord,
+    NodeRecord,
+    Schedule,
+)
 from raftbook.vocabulary.snapshot_rows import (
     AnsweredTransfer,
     AssetRow,
     BalanceRow,
     BookRow,
     ExchangeRow,
+    LimitsRow,
     ListedRow,
     MoneyRow,
     OrderRow,
@@ -62,7 +73,6 @@ from raftbook.vocabulary.types import (
     MOST_KEYS,
     NEWEST_LEVEL,
     Number,
-    Reason,
     row_of,
 )
 
@@ -70,7 +80,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raftbook.engine.sessions.table import Sessions
-    from raftbook.engine.state.order import OrderGroup
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.refused_orders import RefusedOrder
     from raftbook.engine.state.registry import OrderRegistry
@@ -85,8 +94,6 @@ _SIDE: Final[i64] = place_of(OrderState, "side")
 _FILLED_QUANTITY: Final[i64] = place_of(OrderState, "filled_quantity")
 _TAIL: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 _RANGE_BITS: Final = 12
-_AS_SESSION: Final = {reason: NONE - 1 - place for place, reason in enumerate(Reason)}
-"""Numbers that no session has."""
 
 _VERSION_WITHOUT_KEYS: Final = 2
 _ABOVE_LEVEL: Final = 2
@@ -131,6 +138,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         _money_of(state, sessions),
         plain([*state.old_invitations.items()], level) if state.old_invitations or has_sessions else None,
         [sessions.last_id, rows_of_sessions(sessions, level)] if has_sessions else None,
+        _limits_of(state),
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -170,14 +178,8 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: 
 
 
 def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
-    """The last field of a VenueRow."""
-    ending: list[PlainValue] = [
-        [order.order_id, order.group.reason.value]
-        for order in (book.live_orders() if state.registry.ending_count > 0 else [])
-        if order.group is not None and order.group.reason is not None
-    ]
-    is_behind = book.place in state.journal.behind
-    return [is_behind, ending] if is_behind or ending else None
+    level5 = level5_of(state)
+    return None if level5 is None else level5.unfinished_in(book)
 
 
 def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue, level: int) -> list[PlainValue] | None:
@@ -236,6 +238,15 @@ def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
     return None
 
 
+def _limits_of(state: State) -> list[PlainValue] | None:
+    """A LimitsRow. None if no limit is set."""
+    limiter, level = state.registry.limits, state.feature_level
+    records = [limiter.venue, *[limits for _, limits in sorted(limiter.own.items())]]
+    named = [limits for limits in records if limits.max_open_orders is not None or limits.allowance is not None]
+    used_until = sorted(limiter.in_use(state.journal.time).items())
+    return write_row(LimitsRow, plain([named, used_until], level), level) if named else None
+
+
 def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool, trust_closed: bool = False) -> None:
     """Fill a new exchange with the snapshot's state. O(n log n).
 
@@ -269,6 +280,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         if len(state.api_keys.records) == 0 and state.api_keys.most_keys == MOST_KEYS and state.feature_level == 1:
             raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
     _restore_nodes(state, row)
+    _restore_limits(state, row.account_limits)
 
     own_fees: dict[str, dict[str, Fees]] = {}
     money = row.money
@@ -312,6 +324,17 @@ def _restore_nodes(state: State, row: ExchangeRow) -> None:
         is_needed = len(row.old_invitations) > 0 or row.sessions is not None
         if not is_needed or len(state.old_invitations) != len(row.old_invitations):
             raise ValueError("snapshot: the list of old invitations is empty, or one occurs twice")
+
+
+def _restore_limits(state: State, row: LimitsRow | None) -> None:
+    if row is None:
+        return
+    limiter = state.registry.limits
+    for limits in row.limits:
+        limiter.change(AccountLimits(*limits))
+    limiter.used_until.update(row.used_until)
+    if _limits_of(state) != plain(row, state.feature_level):
+        raise ValueError("snapshot: the limits of accounts are not sorted, occur twice, or say nothing")
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> None:
@@ -568,31 +591,20 @@ def _register(registry: OrderRegistry, waiting: list[Order]) -> None:
 
 
 def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow]) -> None:
-    """Put the live orders into their groups. Those that are ending have groups of their own, by reason."""
-    registry = state.registry
-    venues = [(row.instrument.symbol, row.venue) for row in rows if row.venue is not None]
-    reasons: dict[int, Reason] = {}
-    for symbol, venue in venues:
-        if venue.unfinished is not None:
-            reasons.update(venue.unfinished[1])
-            if venue.unfinished[0]:
-                state.journal.behind[state.books[symbol].place] = state.books[symbol]
+    """Put the live orders into their groups."""
+    registry, level5 = state.registry, level5_of(state)
+    venues = {row.instrument.symbol: row.venue for row in rows if row.venue is not None}
+    unfinished = {symbol: venue.unfinished for symbol, venue in venues.items() if venue.unfinished is not None}
     owners = {order_id: session.session_id for session in sessions.by_id.values() for order_id in session.live}
-    ending: dict[OrderGroup, Reason] = {}
+    if level5 is not None:
+        owners |= level5.stand_in_sessions(unfinished)
     for order_id, order in registry.orders.items():
         let_others_run()
         if isinstance(order, Order):
-            reason = reasons.get(order_id) if reasons else None
-            if reason is None:
-                registry.add_to_group(order, owners.get(order_id, NONE))
-            else:
-                registry.add_to_group(order, _AS_SESSION[reason])
-                assert order.group is not None
-                ending[order.group] = reason
-    for group, reason in ending.items():
-        registry.end_later(group, reason)
-    registry.expire_until(state.journal.time)
-    for symbol, venue in venues:
+            registry.add_to_group(order, owners.get(order_id, NONE))
+    if level5 is not None:
+        level5.restore(unfinished)
+    for symbol, venue in venues.items():
         if _unfinished_of(state, state.books[symbol]) != plain(venue.unfinished, state.feature_level):
             raise ValueError(f"snapshot: the unfinished work of {symbol} is empty, or does not fit its orders")
 

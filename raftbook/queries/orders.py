@@ -6,7 +6,7 @@ The exchange remembers all live orders, and those that ended last.
 from __future__ import annotations
 
 from itertools import islice
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.engine.state.order import Order
 from raftbook.queries import State
@@ -14,6 +14,9 @@ from raftbook.vocabulary.codes import or_none
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MOST_LIST_ORDERS, Reason
+
+_LOOKS_OF_A_TRY: Final = 200
+"""An order that is only tried is in no log, so no allowance pays for its search."""
 
 
 def remembered_order(state: State, name: int | str, account: str | None = None) -> OrderState | None:
@@ -65,7 +68,7 @@ def trigger_price_of(state: State, order_id: int) -> int | None:
 
 def refusal_of(state: State, command: NewOrder) -> tuple[Reason, str | None] | None:
     """The reason and the detail with which the order would be refused now, if its client order id were new."""
-    refusal = state.exchange.refusal_of(command)
+    refusal = state.exchange.refusal_of(command, _LOOKS_OF_A_TRY)
     return None if refusal is None else (refusal.reason, refusal.detail)
 
 

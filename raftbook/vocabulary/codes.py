@@ -128,6 +128,7 @@ LIMITS_CHANGED: Final = 45
 LIMITS_REJECTED: Final = 46
 BOOK_CLEARED: Final = 47
 CLEAR_REJECTED: Final = 48
+ACCOUNT_LIMITS_CHANGED: Final = 49
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

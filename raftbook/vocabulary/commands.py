@@ -471,6 +471,19 @@ class ClearBook(NamedTuple):
     not_after: Time | None = None
 
 
+class SetAccountLimits(NamedTuple):
+    """Sets the limits of all accounts, or with `account` those of one. A limit that is missing stays, and 0 means none.
+
+    `max_open_orders` counts in all instruments. The `allowance` is for the tips of icebergs and for searches of the
+    book. With `account` and without limits, the account has those of the venue again. Open orders stay.
+    """
+
+    account: Account | None = None
+    max_open_orders: Index | None = None
+    allowance: Index | None = None
+    not_after: Time | None = None
+
+
 class Malformed(NamedTuple):
     """Stands for bytes in the log that are not a command. The engine refuses it."""
 
@@ -506,6 +519,7 @@ Command = (
     | Settle
     | SetLimits
     | ClearBook
+    | SetAccountLimits
     | Malformed
 )
 
@@ -570,6 +584,7 @@ TABLE: Final = (
     Row(25, "settle", Settle, 4, Role.ADMIN, True, Route.SYMBOL, EventKind.SETTLE_REJECTED),
     Row(26, "set_limits", SetLimits, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.LIMITS_REJECTED),
     Row(27, "clear_book", ClearBook, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.CLEAR_REJECTED),
+    Row(28, "set_account_limits", SetAccountLimits, 6, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"

@@ -34,6 +34,7 @@ from raftbook.vocabulary.commands import (
     ReplaceOrder,
     Run,
     SessionRequest,
+    SetAccountLimits,
     SetLimits,
     SetSchedule,
     Settle,
@@ -237,7 +238,7 @@ def converted(command: Command) -> Command:
         result = fault_of_tail(result) or result
     elif kind is NewList:
         result = _with_converted_orders(result)
-    elif kind is SetSchedule or kind is SetLimits or kind is Settle:
+    elif kind is SetSchedule or kind is SetLimits or kind is Settle or kind is SetAccountLimits:
         result = decode_command(encode_command(result))  # It checks the ranges.
     typed: Command = result
     return typed

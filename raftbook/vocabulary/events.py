@@ -337,6 +337,17 @@ class AccountEvent(Struct, frozen=True, array_like=True, gc=False):
     credit_limit: Number | None = None
 
 
+class AccountLimitsEvent(Struct, frozen=True, array_like=True, gc=False):
+    """These limits apply from now on, to one `account` or to all that have none of their own. 0 means no limit."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    account: Account | None
+    max_open_orders: Index
+    allowance: Index
+
+
 class ScheduleEvent(Struct, frozen=True, array_like=True, gc=False):
     """An instrument has a new schedule. If the event has none of its fields, the schedule was removed."""
 
@@ -473,6 +484,7 @@ Event = (
     | SettlementEvent
     | PositionEvent
     | BookCleared
+    | AccountLimitsEvent
 )
 
 
@@ -526,6 +538,7 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     Rejection,  # limits_rejected
     BookCleared,
     Rejection,  # clear_rejected
+    AccountLimitsEvent,  # account_limits_changed
 )
 """By the number of the event's kind."""
 

@@ -206,6 +206,30 @@ class AccountRecord(NamedTuple):
     cancel_at: Time | None = None
 
 
+class AccountLimits(NamedTuple):
+    """The limits that were set for an account, or without one for the venue. 0 means no limit, and None not set."""
+
+    account: Account | None
+    max_open_orders: Index | None
+    allowance: Index | None
+
+
+class UsageRecord(NamedTuple):
+    """The limits that apply to an account, and how much of them it takes. A limit of 0 means none.
+
+    Its live icebergs hold `allowance_held`. `allowance_used` is what its refreshed tips and its searches have used, and
+    has not come back yet. A whole allowance comes back in 10 s.
+    """
+
+    account: Account
+    open_orders: Index
+    max_open_orders: Index
+    allowance_held: Index
+    allowance_used: Index
+    allowance: Index
+    has_own_limits: bool
+
+
 class BalanceRecord(NamedTuple):
     """What an account has of an asset. `held` is for its orders. `free` is balance + credit_limit - held."""
 

@@ -34,6 +34,7 @@ from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Tr
 from raftbook.vocabulary.fields import Accounts, Added, Amount, Flag, Items, Text, Unit, Whole, added_in, without_none
 from raftbook.vocabulary.layouts import fault_of_stored, layout_of, stored
 from raftbook.vocabulary.records import (
+    AccountLimits,
     AccountRecord,
     AssetRecord,
     Halt,
@@ -147,6 +148,7 @@ if TYPE_CHECKING:
     _Name: TypeAlias = str
     ScheduleRow: TypeAlias = Schedule
     HaltRow: TypeAlias = Halt
+    _AccountLimitsRow: TypeAlias = AccountLimits
     AssetRow: TypeAlias = Any
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
@@ -157,7 +159,7 @@ else:
     InstrumentRow = _tuple_row(Instrument, taker_fee=Annotated[_TakerFee, Added(3)] | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
     KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
-    ScheduleRow, HaltRow = map(_tuple_row, (Schedule, Halt))
+    ScheduleRow, HaltRow, _AccountLimitsRow = map(_tuple_row, (Schedule, Halt, AccountLimits))
     AssetRow = _tuple_row(AssetRecord, came_in=_AnyAmount)
     _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
@@ -375,6 +377,16 @@ class SessionRow(_Row):
     most_numbered: Annotated[Positive, Added(5)] | None = None
 
 
+class LimitsRow(_Row):
+    """The limits that were set: those of the venue first, then those of accounts by name. It is left out without any.
+
+    `used_until` has, by account, the log time at which all of its allowance has come back, if that is still ahead.
+    """
+
+    limits: list[_AccountLimitsRow]
+    used_until: list[tuple[_Account, Positive]]
+
+
 class ExchangeRow(_Row):
     """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
 
@@ -401,6 +413,7 @@ class ExchangeRow(_Row):
     money: Annotated[MoneyRow, Added(3)] | None = None
     old_invitations: Annotated[list[tuple[_Invitation, Natural]], Added(4)] | None = None
     sessions: Annotated[tuple[Positive, list[Any]], Added(4)] | None = None
+    account_limits: Annotated[LimitsRow, Added(6)] | None = None
 
 
 class TradesRow(_Row):

@@ -88,7 +88,7 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 5
+NEWEST_LEVEL: Final = 6
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
 
 TRANSFER_LIMIT_LEVEL: Final = 4
@@ -143,7 +143,14 @@ CLOSED_BYTES_LEVEL: Final = 5
 """From this feature level on, a snapshot has closed orders as the bytes that the exchange keeps."""
 
 WORK_LEVEL: Final = 5
-"""From this feature level on, the WorkLimits apply."""
+"""From this feature level on, the WorkLimits apply. Only this level limits work while it is done."""
+
+ACCOUNT_LIMITS_LEVEL: Final = 6
+"""From this feature level on, a command always runs to its end, and accounts can have limits instead."""
+
+DEFAULT_MAX_OPEN_ORDERS: Final = 10_000
+DEFAULT_ALLOWANCE: Final = 10_000
+"""The limits that a cluster gives its accounts, unless its configuration names others. The engine has no defaults."""
 
 PAYOUTS_PER_ENTRY: Final = 1_000
 """An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
@@ -206,12 +213,12 @@ From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together
 
 
 class WorkLimits(NamedTuple):
-    """What bounds the work of a command and of an entry (engine/SEMANTICS.md, "Limits of work")."""
+    """The fixed limits of work (engine/SEMANTICS.md). Only tests use other numbers."""
 
     matches: int = 4_000
-    """The resting orders that an arriving order may meet, or look at before it does."""
+    """At level 5: the resting orders that an arriving order may meet, or look at before it does."""
     command_events: int = 1_000
-    """The events that the cancels or the stops of one command may have. The next entries do the rest."""
+    """The refusals that an entry forgets. At level 5 also the events of the cancels or the stops of one command."""
     entry_events: int = 1_500
     entry_looks: int = 100_000
     """After either of these, a divisible entry leaves the rest of its commands to the next entries."""
@@ -494,6 +501,7 @@ class EventKind(_LabelledEnum):
     LIMITS_REJECTED = codes.LIMITS_REJECTED
     BOOK_CLEARED = codes.BOOK_CLEARED
     CLEAR_REJECTED = codes.CLEAR_REJECTED
+    ACCOUNT_LIMITS_CHANGED = codes.ACCOUNT_LIMITS_CHANGED
 
 
 class Reason(StrEnum):
@@ -543,7 +551,7 @@ class Reason(StrEnum):
     CREDIT_IN_USE = "credit_in_use"
     WOULD_TRIGGER = "would_trigger"
     TOO_MANY_MATCHES = "too_many_matches"
-    """Also cancels an order that has met as many resting orders as it may, or would pass stops that are due."""
+    """The account has searched the book too much. Only feature level 5 cancels orders with this reason."""
     ACCOUNT_BLOCKED = "account_blocked"
     """Also cancels the orders of an account that is blocked."""
     INVALID_SCHEDULE = "invalid_schedule"

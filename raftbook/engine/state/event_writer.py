@@ -45,7 +45,7 @@ from raftbook.vocabulary.event_bytes import (
 from raftbook.vocabulary.events import EVENT_CLASSES, Trade, place_of
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
 from raftbook.vocabulary.layouts import layout_of
-from raftbook.vocabulary.types import MAX_INTEGER, VENUE_LEVEL, EventKind, Number, Reason, Side
+from raftbook.vocabulary.types import VENUE_LEVEL, EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -167,9 +167,8 @@ class Journal:
 
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
     has the books with an event in this entry. `feature_level` is that of the exchange.
-    `tape` gets the public part of the entry. `behind` has the books whose stops must wait for the next entry, by place.
-    An uncross, or the end of very many accounts' orders, calls `on_long_work` now and then.
-    That must not touch the exchange.
+    `tape` gets the public part of the entry. A long command calls `on_long_work` now and then, which must not touch the
+    exchange.
     """
 
     __slots__ = (
@@ -188,13 +187,11 @@ class Journal:
         "_runs",
         "_trades",
         "auctions",
-        "behind",
         "event_count",
         "feature_level",
         "is_call",
         "last_trade_id",
         "log_index",
-        "most_events",
         "observer",
         "on_long_work",
         "tape",
@@ -214,8 +211,6 @@ class Journal:
         """The events of the entry at work so far."""
         self._events_before: i64 = 0
         """Those of them before the command at work."""
-        self.most_events: i64 = MAX_INTEGER
-        self.behind: dict[int, OrderBook] = {}
         self.on_long_work: Callable[[], None] | None = None
         self._long_work_count: i64 = 0
         self._out = BytesWriter()
@@ -241,17 +236,12 @@ class Journal:
         return self._place
 
     @property
-    def room(self) -> i64:
-        """How many more events the command at work may have before it leaves work to the next entries.
-
-        A plain call finishes its work, since nobody else waits for it.
-        """
-        if self.is_call:
-            return MAX_INTEGER
-        return self.most_events - (self.event_count - self._events_before)
+    def command_event_count(self) -> i64:
+        """The events of the command at work so far."""
+        return self.event_count - self._events_before
 
     def note_long_work(self) -> None:
-        """Call this after each order of a step whose work has no limit."""
+        """Call this for each order of a loop whose length has no limit."""
         self._long_work_count += 1
         if self._long_work_count % 1_000 == 0 and self.on_long_work is not None:
             self.on_long_work()

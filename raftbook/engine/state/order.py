@@ -296,6 +296,14 @@ class Order:
         self.tail = tail_with(self.tail, {"trailing_since": time})
         self.renew_text()
 
+    def resize(self, quantity: i64, display_quantity: i64) -> None:
+        """The only way in which these two terms of a live order change."""
+        before = later_tips(self.quantity, self.display_quantity)
+        self.account.later_tips += later_tips(quantity, display_quantity) - before
+        self.quantity = quantity
+        self.display_quantity = display_quantity
+        self.renew_text()
+
     def leg(self) -> Leg:
         assert self.fees is not None, "the order is not backed by money"
         return Leg(self.side, self.price, self.leaves_quantity, self.fees)
@@ -458,6 +466,13 @@ class Order:
         return decode_order(out.getvalue())
 
 
+def later_tips(quantity: i64, display_quantity: i64) -> i64:
+    """How many tips an order has after its first."""
+    if display_quantity == NONE:
+        return 0
+    return (quantity - 1) // display_quantity
+
+
 def trigger_of(order_type: i64, side: i64, tail: Tail | None) -> i64:
     named: i64 = number_in(tail, "trigger")
     if named != NONE:
@@ -584,14 +599,6 @@ class PriceLevel(Node):
         if order.fees is not None:
             order.hold()
 
-    def move_to_front(self, stop: Order) -> None:
-        """The last of a queue of stops becomes its first. O(1)."""
-        first, last = self.head, stop.previous
-        if first is not None and last is not None:
-            self.head, self.tail = stop, last
-            stop.previous, stop.next = None, first
-            first.previous, last.next = stop, None
-
     def remove(self, order: Order) -> None:
         """Leave the queue from any place in it. O(1)."""
         before, after = order.previous, order.next
@@ -666,8 +673,7 @@ class PriceLevel(Node):
 class OrderGroup:
     """The live orders of one account in one instrument that have the same side and session, linked by order id.
 
-    A mass cancel takes whole groups, so it never looks at an order that stays. If it cannot end all orders of a group
-    at once, the group gets its `reason` and takes no new orders.
+    A mass cancel takes whole groups, so it never looks at an order that stays. Only level5.py sets a `reason`.
     """
 
     __slots__ = ("count", "first", "in_book", "last", "reason", "session_id", "side")
@@ -724,7 +730,7 @@ class OrderGroup:
 class OrdersInBook:
     """Counts the live orders of one account in one instrument. `groups` has those of its groups that have no reason."""
 
-    __slots__ = ("count", "groups", "symbol", "trailing_count")
+    __slots__ = ("by_price", "count", "groups", "symbol", "trailing_count")
 
     def __init__(self, symbol: str) -> None:
         self.symbol = symbol
@@ -732,6 +738,8 @@ class OrdersInBook:
         self.trailing_count: i64 = 0
         """Those with a `trailing_percent`."""
         self.groups: list[OrderGroup] = []
+        self.by_price: dict[int, list[tuple[int, int]]] | None = None
+        """A heap for each side, which self_trade.py keeps during an auction. It is not part of the state."""
 
     def group(self, side: i64, session_id: i64) -> OrderGroup:
         """O(sessions of the account)."""
@@ -748,10 +756,20 @@ class Account:
     """One account's live orders by client order id, in order-id order, with the untriggered stops.
 
     `in_books` has them by symbol. One of these may be empty, `emptied`, since most accounts come back to the same book.
-    `balances` has what the account owns and holds, by asset.
+    `balances` has what the account owns and holds, by asset. `order_count` and `later_tips` count for its limits.
     """
 
-    __slots__ = ("balances", "closed_orders", "emptied", "in_books", "name", "open_orders", "text")
+    __slots__ = (
+        "balances",
+        "closed_orders",
+        "emptied",
+        "in_books",
+        "later_tips",
+        "name",
+        "open_orders",
+        "order_count",
+        "text",
+    )
 
     def __init__(self, name: str, closed_orders: SteadyDict[bytes, bytes]) -> None:
         self.name = name
@@ -760,6 +778,8 @@ class Account:
         self.open_orders: SteadyDict[bytes, Order] = SteadyDict()
         self.in_books: dict[str, OrdersInBook] = {}
         self.emptied: OrdersInBook | None = None
+        self.order_count: i64 = 0
+        self.later_tips: i64 = 0
         self.balances: dict[str, Balance] = {}
         out = BytesWriter()
         write_text_bytes(out, name.encode())

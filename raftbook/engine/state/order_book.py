@@ -85,12 +85,6 @@ class Ladder:
         level.append(order)
         self.order_count += 1
 
-    def put_back(self, price: i64, stop: Order) -> None:
-        """As `add_at`, but before those that are there."""
-        self.add_at(price, stop)
-        assert stop.level is not None
-        stop.level.move_to_front(stop)
-
     def add_level(self, level: PriceLevel) -> None:
         """A level at a price where there is none yet. O(log levels)."""
         self.levels.add(level.rank, level)

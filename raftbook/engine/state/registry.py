@@ -1,25 +1,25 @@
-"""Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1).
-
-An order *is ending* if it has expired or was canceled with many others, but still waits for its event. It never trades.
-"""
+"""Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1)."""
 
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import TYPE_CHECKING, Final, final
 
+from raftbook.engine.state.account_limits import AccountLimiter
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
-from raftbook.engine.state.order import Account, Order, OrdersInBook
+from raftbook.engine.state.order import Account, Order, OrdersInBook, later_tips
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import order_names
-from raftbook.vocabulary.types import NO_WORK_LIMITS, Reason
+from raftbook.vocabulary.types import MAX_INTEGER
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.order import OrderGroup
+    from raftbook.engine.state.order_book import BookSide, OrderBook
+    from raftbook.vocabulary.types import Reason
 
 
 IDLE_ACCOUNTS: Final = 1_000
@@ -59,29 +59,65 @@ class MergedGroups:
         return None
 
 
+class Level5Rules:
+    """Where feature level 5 differs from all others. trading/level5.py has the rules."""
+
+    __slots__ = ()
+
+    def why_it_cannot_trade(self, taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> Reason | None:
+        """Call this before an arriving order meets the first maker."""
+        raise NotImplementedError
+
+    def count_match(self) -> bool:
+        """False if the arriving order may meet no other maker."""
+        raise NotImplementedError
+
+    def is_ending(self, order: Order) -> bool:
+        """Whether a live order only waits for the event of its end."""
+        raise NotImplementedError
+
+    def end_if_ending(self, order: Order) -> bool:
+        raise NotImplementedError
+
+    def before_uncross(self, book: OrderBook) -> None:
+        raise NotImplementedError
+
+    # These replace the functions of the same names.
+
+    def prevent_self_trades_in_auction(self, order: Order, book: OrderBook) -> None:
+        raise NotImplementedError
+
+    def cancel_groups(self, groups: list[OrderGroup], reason: Reason) -> int:
+        raise NotImplementedError
+
+    def expire_orders(self, time: int) -> None:
+        raise NotImplementedError
+
+    def run_due_orders(self, book: OrderBook) -> None:
+        raise NotImplementedError
+
+
 class OrderRegistry:
     """`orders` has the live ones and those in `closed`, as bytes, in order-id order. `expiries` has those that expire.
 
     `accounts` has every account with live orders or money, and some others. `in_books` has what they have in each
     instrument, by symbol and account. New orders belong to the session `session_id`, or to none.
 
-    Orders are ending if they are in `ending_groups`, or expire by `expired_until`. Without `has_ending`, none is.
-    `looks` counts the resting orders at which the entry at work has looked ahead.
+    `looks` counts the resting orders at which the entry at work has looked ahead. One search ends after `most_looks`,
+    which is a limit only for an order that is tried, and at feature level 5. Only that level has a `level5`.
     """
 
     __slots__ = (
         "accounts",
         "closed",
-        "ending_count",
-        "ending_groups",
-        "expired_until",
         "expiries",
-        "has_ending",
         "in_books",
         "last_order_id",
+        "level5",
+        "limits",
         "looks",
         "most_accounts",
-        "most_matches",
+        "most_looks",
         "most_trailing",
         "orders",
         "session_id",
@@ -97,14 +133,11 @@ class OrderRegistry:
         self.expiries = Expiries()
         self.in_books: dict[str, dict[str, OrdersInBook]] = {}
         self.session_id: i64 = NONE
-        self.ending_groups = MergedGroups([])
-        self.ending_count: i64 = 0
-        """The orders in `ending_groups`."""
-        self.expired_until: i64 = 0
-        self.has_ending = False
+        self.limits = AccountLimiter()
+        self.level5: Level5Rules | None = None
         self.looks: i64 = 0
-        self.most_matches: i64 = NO_WORK_LIMITS.matches
-        self.most_trailing: i64 = NO_WORK_LIMITS.trailing_stops
+        self.most_looks: i64 = MAX_INTEGER
+        self.most_trailing: i64 = MAX_INTEGER
 
     def find(self, account_name: str, client_order_id: str) -> Order | None:
         """The account's live order of this client order id."""
@@ -141,7 +174,11 @@ class OrderRegistry:
     def add(self, order: Order) -> None:
         """Take in a live order, and then call `add_to_group`. Orders come in order-id order."""
         self.orders.add(order.order_id, order)
-        order.account.open_orders.add(order.client_order_id, order)
+        account = order.account
+        account.open_orders.add(order.client_order_id, order)
+        account.order_count += 1
+        if order.display_quantity != NONE:
+            account.later_tips += later_tips(order.quantity, order.display_quantity)
         if order.expire_time != NONE:
             self.expiries.add(order)
 
@@ -160,13 +197,14 @@ class OrderRegistry:
         order.hidden_quantity = 0
         account = order.account
         account.open_orders.pop(order.client_order_id)
+        account.order_count -= 1
+        if order.display_quantity != NONE:
+            account.later_tips -= later_tips(order.quantity, order.display_quantity)
         if order.expire_time != NONE:
             self.expiries.discard(order)
         group = order.group
         assert group is not None, "a live order has a group"
         group.remove(order)
-        if group.reason is not None:
-            self.ending_count -= 1
         if group.in_book.count == 0 and group.in_book is not account.emptied:
             self._drop_emptied(account)
             account.emptied = group.in_book
@@ -187,7 +225,7 @@ class OrderRegistry:
         return (None if account is None else account.in_books.get(symbol)) or OrdersInBook(symbol)
 
     def groups_of(self, account_name: str | None, symbol: str | None) -> list[OrderGroup]:
-        """Those of an account, of an instrument, or of both, unless they are ending. O(groups)."""
+        """Those of an account, of an instrument, or of both. O(groups)."""
         found: list[OrdersInBook]
         if account_name is None:
             found = list(self.in_books.get(symbol or "", {}).values())
@@ -197,35 +235,3 @@ class OrderRegistry:
             account = self.accounts.get(account_name)
             found = [] if account is None else list(account.in_books.values())
         return [group for in_book in found for group in in_book.groups if group.count > 0]
-
-    def end_later(self, group: OrderGroup, reason: Reason) -> None:
-        """From now on, the orders of the group are ending. O(log groups)."""
-        group.reason = reason
-        group.in_book.groups.remove(group)
-        self.ending_groups.add(group)
-        self.ending_count += group.count
-        self.has_ending = True
-
-    def expire_until(self, time: i64) -> None:
-        """From now on, the orders whose expiry is at most `time` are ending."""
-        self.expired_until = time
-        next_time = self.expiries.next_time
-        self.has_ending = self.ending_count > 0 or (next_time is not None and next_time <= time)
-
-    def why_ending(self, order: Order) -> Reason | None:
-        """None unless the live order is ending. So it is if another order of its list is. Ask only if `has_ending`."""
-        for one in (order,) if order.order_list is None else order.order_list.orders:
-            if NONE < one.expire_time <= self.expired_until:
-                return Reason.EXPIRED
-            if one.group is not None and one.group.reason is not None:
-                return one.group.reason
-        return None
-
-    def may_be_ending_in(self, symbol: str) -> bool:
-        """False if no order of this instrument is ending. O(groups that are ending)."""
-        expiry = self.expiries.next_time
-        has_expired = expiry is not None and expiry <= self.expired_until
-        return self.has_ending and (has_expired or self.ending_groups.has_symbol(symbol))
-
-    def is_ending(self, order: Order) -> bool:
-        return self.has_ending and self.why_ending(order) is not None

@@ -190,6 +190,7 @@ class State:
         "journal",
         "most_entry_events",
         "most_entry_looks",
+        "most_forgotten",
         "nodes",
         "old_invitations",
         "rechecks_auctions",
@@ -223,6 +224,7 @@ class State:
         self.work_limits = WorkLimits()
         self.most_entry_events: i64 = MAX_INTEGER
         self.most_entry_looks: i64 = MAX_INTEGER
+        self.most_forgotten: i64 = MAX_INTEGER
         self.feature_level = feature_level
         self.watermarks: dict[str, int] = {}
 
@@ -242,10 +244,13 @@ class State:
             self.request.least_price = BELOW_ZERO
         self.journal.tape.is_on = level >= TAPE_LEVEL
         limits = self.work_limits if level >= WORK_LEVEL else NO_WORK_LIMITS
-        self.registry.most_matches = limits.matches
         self.registry.most_trailing = limits.trailing_stops
-        self.journal.most_events = limits.command_events
+        self.most_forgotten = limits.command_events
         self.most_entry_events, self.most_entry_looks = limits.entry_events, limits.entry_looks
+        self._choose_rules()
+
+    def _choose_rules(self) -> None:
+        """The feature level was set. The rules that the state does not know are for its subclass to choose."""
 
     def is_spent(self, invitation: str) -> bool:
         """Whether the invitation has added a node that was removed since. O(nodes)."""

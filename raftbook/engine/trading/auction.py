@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.state.order import PriceLevel
-from raftbook.engine.trading.endings import end_if_ending, end_order, tell_lists
+from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
 from raftbook.vocabulary.codes import AUCTION, AUCTION_UNCROSSED, CANCELED, NONE
@@ -60,13 +60,9 @@ def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_
     """Trade until nothing crosses any more, then cancel the orders that waited only for this.
 
     This takes one round, unless an order had to be canceled with `out_of_range`. O(log levels) for each trade.
-    Orders that are ending leave the book first.
     """
-    if registry.may_be_ending_in(book.symbol) and has_work(book):
-        for order in book.live_orders():
-            if order.is_live:
-                end_if_ending(order, book, registry, journal)
-            journal.note_long_work()
+    if registry.level5 is not None:
+        registry.level5.before_uncross(book)
     outcome = indication(book, feature_level)
     if outcome.price is None and book.phase == AUCTION:
         journal.auction_event(AUCTION_UNCROSSED, book, NO_INDICATION)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raftbook.vocabulary.codes import CANCELED, EXPIRED, NONE, ORDER_CANCELED
+from raftbook.vocabulary.codes import CANCELED, NONE, ORDER_CANCELED
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -34,14 +34,6 @@ def end_order(
     journal.order_event(ORDER_CANCELED, book, order, reason, prevented_by_order_id)
     if order.order_list is not None:
         end_others(order, status, reason, book, registry, journal, prevented_by_order_id)
-
-
-def end_if_ending(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> bool:
-    """An order that is ending gets its event now, ahead of its turn. Says whether it was one."""
-    reason = registry.why_ending(order) if registry.has_ending else None
-    if reason is not None:
-        end_order(order, EXPIRED if reason is Reason.EXPIRED else CANCELED, reason, book, registry, journal)
-    return reason is not None
 
 
 def end_others(

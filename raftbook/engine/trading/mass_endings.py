@@ -1,12 +1,8 @@
-"""Ends many orders: those of an account, a session or an instrument, and those that expire.
-
-A command ends as many as it has room for. The others *are ending* from then on (state/registry.py): they never trade
-again, and get their events at the start of the next entries.
-"""
+"""Ends many orders: those of an account, a session or an instrument, and those that expire."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.registry import MergedGroups
 from raftbook.engine.trading.endings import end_order
@@ -17,37 +13,30 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import OrderGroup
     from raftbook.engine.state.state import State
 
+_AT_A_TIME: Final = 10_000
+"""So many expired orders are looked up at once. A longer look-up would delay the heartbeats."""
+
 
 def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int:
-    """Cancel their orders by order id, each with its list. Returns how many have ended, or are left to end.
-
-    O(groups), and O(log groups) for each order that ends now.
-    """
+    """Cancel their orders by order id, each with its list. Returns how many have ended. O(log groups) for each."""
     registry, journal = state.registry, state.journal
-    before: int = journal.event_count + registry.ending_count
-    merged = MergedGroups(groups)
-    while journal.room > 0 and (order := merged.first()) is not None:
+    if registry.level5 is not None:
+        return registry.level5.cancel_groups(groups, reason)
+    before, merged = journal.event_count, MergedGroups(groups)
+    while (order := merged.first()) is not None:
         end_order(order, CANCELED, reason, state.books[order.symbol], registry, journal)
-    for group in groups:
-        if group.count > 0:
-            registry.end_later(group, reason)
-            journal.note_long_work()
-    return journal.event_count + registry.ending_count - before
+        journal.note_long_work()
+    return journal.event_count - before
 
 
 def expire_orders(state: State, time: int) -> None:
     """End those whose expiry is at most this time, by expiry and order id."""
     registry, journal = state.registry, state.journal
-    for order in registry.expiries.due(time, max(0, journal.room)):
-        if order.is_live and journal.room > 0:  # It may have ended with another order of its list.
-            end_order(order, EXPIRED, Reason.EXPIRED, state.books[order.symbol], registry, journal)
-    registry.expire_until(time)
-
-
-def cancel_left_over(state: State) -> None:
-    """Cancel, by order id, the orders for which earlier commands had no room."""
-    registry, journal = state.registry, state.journal
-    while journal.room > 0 and (order := registry.ending_groups.first()) is not None:
-        assert order.group is not None
-        assert order.group.reason is not None
-        end_order(order, CANCELED, order.group.reason, state.books[order.symbol], registry, journal)
+    if registry.level5 is not None:
+        registry.level5.expire_orders(time)
+        return
+    while due := registry.expiries.due(time, _AT_A_TIME):
+        for order in due:
+            if order.is_live:  # It may have ended with another order of its list.
+                end_order(order, EXPIRED, Reason.EXPIRED, state.books[order.symbol], registry, journal)
+                journal.note_long_work()

@@ -9,8 +9,8 @@ rules are those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FI
 3. What cannot trade rests (a limit order that is good for longer than now) or is canceled: `ioc`, `no_liquidity` for a
    market order, and `fok`, which is all or nothing and therefore looks before it trades.
 
-Four things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
-protection of market orders, the limit on its matches, and the price band, whose breach starts an auction.
+Three things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
+protection of market orders, and the price band, whose breach starts an auction.
 
 A market order never rests while trading, whatever its time in force: `gtc` means the same as `ioc` (Binance spot
 reports its market orders as GTC, and they behave so). In an auction nothing trades, and every order waits.
@@ -18,16 +18,17 @@ reports its market orders as GTC, and they behave so). In an auction nothing tra
 
 from __future__ import annotations
 
-from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.trading.endings import end_if_ending, end_order, tell_lists
+from raftbook.engine.state.account_limits import LOOKS_OF_A_TIP
+from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
-from raftbook.engine.trading.self_trade import prevent_self_trade, prevent_self_trades_in_auction
+from raftbook.engine.trading.self_trade import before_resting, prevent_self_trade
 from raftbook.engine.trading.settlement import settle
 from raftbook.vocabulary.codes import (
     AUCTION,
+    BUY,
     CANCEL_OLDEST,
     CANCELED,
     FILLED,
@@ -58,7 +59,7 @@ _NO_LIQUIDITY: Final = Reason.NO_LIQUIDITY
 def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
     """Trade the order, then let its remainder rest or cancel it. In an auction, the order waits.
 
-    O(log levels) for each trade, and for the remainder. `fok` looks ahead first (`_why_it_cannot_fill`).
+    O(log levels) for each trade, and for the remainder. `fok` looks ahead first (`_can_fill`).
     """
     if book.phase == AUCTION:
         _gather(order, book, registry, journal)
@@ -67,16 +68,15 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
     remainder_reason: Reason | None = None
     makers = book.opposite_of(order.side)
     if makers.best is not None and (order.price == NONE or makers.reaches(order.price)):
-        if len(journal.behind) > 0 and book.place in journal.behind:
-            # A trade could take the price away from the stops that are due.
-            _cancel_remainder(order, Reason.TOO_MANY_MATCHES, book, registry, journal)
-            return
         limit_rank = set_reach(order.price, order.side, book)
-        if time_in_force == FOK:
-            obstacle = _why_it_cannot_fill(order, makers, limit_rank, book, registry)
-            if obstacle is not None:
-                _cancel_remainder(order, obstacle, book, registry, journal)
-                return
+        obstacle: Reason | None = None
+        if registry.level5 is not None:
+            obstacle = registry.level5.why_it_cannot_trade(order, makers, limit_rank, book)
+        elif time_in_force == FOK and not _can_fill(order, makers, limit_rank, book, registry, journal):
+            obstacle = _BY_FOK
+        if obstacle is not None:
+            _cancel_remainder(order, obstacle, book, registry, journal)
+            return
         stopped_by = _trade(order, makers, limit_rank, book, registry, journal)
         if order.leaves_quantity == 0:
             if order.status == OPEN:
@@ -138,8 +138,8 @@ def _rest(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journ
     New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
     to an elected stop, and to an exit. O(1), O(log levels) at a new price.
     """
-    if book.phase == AUCTION and book.listing.forbids_self_trades:
-        prevent_self_trades_in_auction(order, book, registry, journal)
+    if book.listing.forbids_self_trades:
+        before_resting(order, book, registry, journal)
         if order.status != OPEN:
             return
     side = book.side_of(order.side)
@@ -157,26 +157,27 @@ def _trade(
     """Trade with the first order at the best price until nothing is left, or nothing within reach.
 
     Returns what stopped the taker before its quantity and its limit did: `volatility` if the next trade would have left
-    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`),
-    `too_many_matches`, or `market_protection`. Self-trade prevention closes the taker itself.
+    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`), or
+    `market_protection`. Self-trade prevention closes the taker itself.
     """
     prevents = taker.self_trade_prevention != NO_PREVENTION
     settlement = book.listing.settlement
-    matches_left = registry.most_matches
+    level5 = registry.level5
     while taker.leaves_quantity > 0:
         level = makers.best
         if level is None:
             return None
         if level.rank > limit_rank:
             return Reason.MARKET_PROTECTION if taker.price == NONE else None
-        if matches_left == 0:
-            return Reason.TOO_MANY_MATCHES
-        matches_left -= 1
         price = level.price
         maker = level.head
         assert maker is not None, "an empty level stayed in the book"
-        if registry.has_ending and end_if_ending(maker, book, registry, journal):
-            continue
+        if level5 is not None:
+            if not level5.count_match():
+                return Reason.TOO_MANY_MATCHES
+            if level5.end_if_ending(maker):
+                continue
+        journal.note_long_work()
         if prevents and maker.account is taker.account:
             prevent_self_trade(taker, maker, book, registry, journal)
             if taker.status != OPEN:
@@ -211,55 +212,72 @@ def after_fill(
         journal.filled(order)
     elif order.leaves_quantity == order.hidden_quantity:
         level.refresh(order)
+        registry.limits.use(order.account.name, LOOKS_OF_A_TIP, journal.time)
         journal.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
 
 
-def _why_it_cannot_fill(
-    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry
-) -> Reason | None:
-    """None if the whole quantity would trade now. It goes through the matches that `_trade` would have.
+def _can_fill(
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, journal: Journal
+) -> bool:
+    """Whether the whole quantity would trade now. If not, the account pays for the search.
 
-    O(log levels) if the book has too little within reach, and otherwise O(matches).
+    An account can read what it has paid. So that must be the same whether or not icebergs hide enough for the order.
     """
-    needed = taker.leaves_quantity
-    if not makers.has_within(needed, limit_rank):
-        return _BY_FOK
-    prevention, notional = taker.self_trade_prevention, taker.notional
-    matches_left = registry.most_matches
-    next_tips: deque[tuple[int, int]] = deque()  # What each iceberg of the level still hides, and its tip.
+    name, looks_before = taker.account.name, registry.looks
+    if not makers.has_within(taker.leaves_quantity, limit_rank) and (
+        registry.limits.allowance(name) == 0 or not _may_meet_obstacle(taker, makers, limit_rank, book, registry)
+    ):
+        return False
+    if _search(taker, makers, limit_rank, book, registry):
+        return True
+    registry.limits.use(name, registry.looks - looks_before, journal.time)
+    return False
+
+
+def _may_meet_obstacle(
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry
+) -> bool:
+    """Whether the order could fail although the book has enough. This does not depend on hidden quantities."""
+    assert makers.best is not None
+    highest_price = limit_rank if taker.side == BUY else makers.best.price
+    has_band = book.instrument.price_band is not None and book.last_trade > 0
+    if has_band or not product_fits(highest_price, taker.leaves_quantity, 0):
+        return True
+    own = [] if taker.self_trade_prevention == NO_PREVENTION else registry.groups_of(taker.account.name, book.symbol)
+    return any(group.side != taker.side for group in own)
+
+
+def _search(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry) -> bool:
+    """Goes through the orders that `_trade` would meet, and says whether they fill the taker. O(orders)."""
+    prevention = taker.self_trade_prevention
+    needed: int = taker.leaves_quantity
+    notional: int = 0
     level = makers.best
     while level is not None and level.rank <= limit_rank:
-        price, maker = level.price, level.head
-        while maker is not None or next_tips:
-            if matches_left == 0:
-                return Reason.TOO_MANY_MATCHES
-            matches_left -= 1
+        price: int = level.price
+        shown: int = 0
+        hidden: int = 0  # The later tips come after all orders of the level.
+        maker = level.head
+        while maker is not None:
             registry.looks += 1
-            if maker is None:
-                left, tip = next_tips.popleft()
-                # Without a limit, the tips need not be counted.
-                shown: i64 = left if registry.most_matches == MAX_INTEGER else min(left, tip)
-            else:
-                order, maker = maker, maker.next
-                if registry.is_ending(order):
-                    continue
-                if prevention != NO_PREVENTION and order.account is taker.account:
-                    if prevention == CANCEL_OLDEST:
-                        continue
-                    return _BY_FOK
-                left, tip = order.leaves_quantity, order.display_quantity
-                shown = order.leaves_quantity - order.hidden_quantity
-            quantity = min(shown, needed)
-            if not (book.lowest_trade <= price <= book.highest_trade and product_fits(price, quantity, notional)):
-                return _BY_FOK
-            needed -= quantity
-            if needed == 0:
-                return None
-            notional += price * quantity
-            if left > shown:
-                next_tips.append((left - shown, tip))
+            if prevention == NO_PREVENTION or maker.account is not taker.account:
+                if not book.lowest_trade <= level.price <= book.highest_trade:
+                    return False
+                maker_shows: int = maker.leaves_quantity - maker.hidden_quantity
+                maker_hides: int = maker.hidden_quantity
+                shown, hidden = shown + maker_shows, hidden + maker_hides
+                if shown >= needed and notional + price * needed <= MAX_INTEGER:
+                    return True
+            elif prevention != CANCEL_OLDEST:
+                return False
+            maker = maker.next
+        quantity = min(needed, shown + hidden)
+        needed -= quantity
+        notional += price * quantity
+        if needed == 0 and notional <= MAX_INTEGER:
+            return True
         level = level.worse
-    return _BY_FOK
+    return False
 
 
 def _cancel_remainder(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:

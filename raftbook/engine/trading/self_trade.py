@@ -7,11 +7,13 @@ and Binance (`cancel_newest` is their "expire taker", `cancel_oldest` their "exp
 
 from __future__ import annotations
 
-from operator import attrgetter
+from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.state.order import Order
 from raftbook.engine.trading.endings import end_order, end_others
 from raftbook.vocabulary.codes import (
+    AUCTION,
     BUY,
     CANCEL_BOTH,
     CANCEL_NEWEST,
@@ -21,18 +23,20 @@ from raftbook.vocabulary.codes import (
     NONE,
     OPEN,
     ORDER_RESTATED,
+    SELL,
 )
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import MAX_INTEGER, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.event_writer import Journal
-    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order import OrdersInBook
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
 
 _SELF_TRADE: Final = Reason.SELF_TRADE
+_SPARE_PLACES: Final = 16
 
 
 def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
@@ -51,8 +55,7 @@ def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: Or
         assert maker.level is not None
         maker.keep_entered_terms()
         maker.level.reduce(maker, decrement)
-        maker.quantity -= decrement
-        maker.renew_text()
+        maker.resize(maker.quantity - decrement, maker.display_quantity)
         journal.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
         end_others(maker, CANCELED, _SELF_TRADE, book, registry, journal, taker.order_id)
     if cancels_taker:
@@ -60,38 +63,68 @@ def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: Or
     elif decrement > 0:
         taker.keep_entered_terms()
         taker.leaves_quantity -= decrement
-        taker.quantity -= decrement
-        taker.renew_text()
+        taker.resize(taker.quantity - decrement, taker.display_quantity)
         journal.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
         end_others(taker, CANCELED, _SELF_TRADE, book, registry, journal, maker.order_id)
 
 
-def prevent_self_trades_in_auction(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
-    """The order is about to join an auction. It meets the orders of its account that it crosses, by their ids.
+def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    """The order is about to join a book that forbids self-trades. It may have ended afterwards."""
+    assert order.group is not None, "a live order has a group"
+    if book.phase != AUCTION:
+        order.group.in_book.by_price = None  # The heaps would lack this order.
+    elif registry.level5 is not None:
+        registry.level5.prevent_self_trades_in_auction(order, book)
+    else:
+        _prevent_self_trades_in_auction(order, order.group.in_book, book, registry, journal)
 
-    So no uncross finds two orders of one account that can trade. O(1) if it crosses no order at all. Otherwise it looks
-    at all orders that the account has on the other side, and is canceled if these are too many.
+
+def _prevent_self_trades_in_auction(
+    order: Order, in_book: OrdersInBook, book: OrderBook, registry: OrderRegistry, journal: Journal
+) -> None:
+    """The order meets the orders of its account that it crosses, by price. O(log own orders) for each, amortized.
+
+    So no uncross finds two orders of one account that can trade.
     """
-    others = book.opposite_of(order.side)
-    if others.unpriced.head is None and (
-        others.best is None if order.price == NONE else not others.reaches(order.price)
-    ):
-        return
-    groups = [group for group in registry.groups_of(order.account.name, order.symbol) if group.side != order.side]
-    count = sum([group.count for group in groups])
-    if count > registry.most_matches:
-        end_order(order, CANCELED, Reason.TOO_MANY_MATCHES, book, registry, journal)
-        return
-    registry.looks += count
-    crossed = [own for group in groups for own in group if own.level is not None and _cross(order, own)]
-    for own in sorted(crossed, key=attrgetter("order_id")):
-        if own.status == OPEN and not registry.is_ending(own):
+    others = _heap_of(in_book, SELL if order.side == BUY else BUY)
+    while others and order.status == OPEN:
+        own = registry.orders.get(others[0][1])
+        if not isinstance(own, Order) or not _is_in_book(own) or _turn(own) != others[0]:
+            heappop(others)
+        elif cross(order, own):
             prevent_self_trade(order, own, book, registry, journal)
-            if order.status != OPEN:
-                return
+            journal.note_long_work()
+        else:
+            break
+    if order.status == OPEN:
+        heappush(_heap_of(in_book, order.side), _turn(order))
 
 
-def _cross(order: Order, other: Order) -> bool:
+def _heap_of(in_book: OrdersInBook, side: int) -> list[tuple[int, int]]:
+    """The turns of the account's orders on this side. It may also have turns of orders that have left or moved."""
+    if in_book.by_price is None:
+        in_book.by_price = {}
+    heap = in_book.by_price.get(side)
+    if heap is None or len(heap) > 2 * in_book.count + _SPARE_PLACES:
+        heap = [_turn(own) for group in in_book.groups if group.side == side for own in group if _is_in_book(own)]
+        heapify(heap)
+        in_book.by_price[side] = heap
+    return heap
+
+
+def _is_in_book(order: Order) -> bool:
+    return order.status == OPEN and order.level is not None
+
+
+def _turn(order: Order) -> tuple[int, int]:
+    """The lowest comes first: an order without a price, then the best price, then the lowest order id."""
+    price: int = order.price
+    if price == NONE:
+        return -MAX_INTEGER - 1, order.order_id
+    return -price if order.side == BUY else price, order.order_id
+
+
+def cross(order: Order, other: Order) -> bool:
     if NONE in (order.price, other.price):
         return True
     return order.price >= other.price if order.side == BUY else other.price >= order.price

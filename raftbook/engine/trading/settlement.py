@@ -172,16 +172,16 @@ def at_market(
     traded: int = 0
     last_price: int = 0
     reason = Reason.NO_LIQUIDITY
-    matches_left = registry.most_matches
+    looks_left, level5 = registry.most_looks, registry.level5
     level = book.opposite_of(side).best
     order = None if level is None else level.head
     while level is not None and order is not None and traded < wanted:
-        if level.rank > limit_rank or matches_left == 0:
+        if level.rank > limit_rank or looks_left == 0:
             reason = Reason.MARKET_PROTECTION if level.rank > limit_rank else Reason.TOO_MANY_MATCHES
             break
-        matches_left -= 1
+        looks_left -= 1
         registry.looks += 1
-        if order.account is not own and not registry.is_ending(order):
+        if order.account is not own and (level5 is None or not level5.is_ending(order)):
             if not book.lowest_trade <= level.price <= book.highest_trade:
                 break
             last_price = level.price

@@ -13,7 +13,7 @@ the behavior, since the first that fails names the reason:
 7. `post_only`: it would trade now; `if_reached`: it would be triggered now;
 8. money: what it would hold is free (`insufficient_funds`). list_commands.py checks this for the orders of a list.
 
-order_commands.py has the checks before these: repeated submission, lateness, symbol, trading status.
+order_commands.py has the checks before these, and the limits of the account after them.
 """
 
 from __future__ import annotations
@@ -107,19 +107,19 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         if refusal is not None:
             return refusal
     meets_book_at_price = row.has_price and not (row.is_stop or request.is_exit)
-    could_wait = book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
+    may_wait = could_wait(request, row, book)
     if price != NONE:
         # The notional of an order without a price is checked as it trades, and the level of a stop when it rests.
         if not product_fits(price, quantity, 0):
             return _NOTIONAL_TOO_LARGE
-        if meets_book_at_price and could_wait:
+        if meets_book_at_price and may_wait:
             level = book.side_of(request.side).level_at(price)
             if level is not None and not level.has_room_for(quantity):
                 return _LEVEL_FULL
     if book.listing.is_limited:
         refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price)
         most = book.instrument.max_open_orders
-        if refusal is None and most is not None and (could_wait or request.place != NONE):
+        if refusal is None and most is not None and (may_wait or request.place != NONE):
             is_full = registry.in_book(request.account, book.symbol).count + max(0, request.place) >= most
             refusal = _TOO_MANY_OPEN if is_full else None
         if refusal is not None:
@@ -137,6 +137,11 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         if refusal is not None:
             return refusal
     return terms
+
+
+def could_wait(request: Request, row: OrderTypeRow, book: OrderBook) -> bool:
+    """Whether the new order could still be live after its command."""
+    return book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
 
 
 def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Order | None) -> Terms | Refusal:

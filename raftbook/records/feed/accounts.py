@@ -15,6 +15,7 @@ from raftbook.formats.json import Json, event_to_json
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
+    AccountLimitsEvent,
     AssetEvent,
     AuctionEvent,
     BookCleared,
@@ -62,7 +63,7 @@ def accounts_of(event: Event) -> tuple[str, ...]:
         maker, taker = event.maker_account, event.taker_account
         return (maker,) if maker == taker else (maker, taker)
     account = None
-    if isinstance(event, MassCanceled | TransferEvent | FeesEvent | PositionEvent):
+    if isinstance(event, MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent):
         account = event.account
     elif isinstance(event, AccountEvent):
         account = event.account.account
@@ -75,7 +76,7 @@ def accounts_of(event: Event) -> tuple[str, ...]:
 
 def is_public(event: Event) -> bool:
     """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
-    if isinstance(event, FeesEvent | Rejection):
+    if isinstance(event, FeesEvent | AccountLimitsEvent | Rejection):
         return not accounts_of(event)
     return isinstance(event, _PUBLIC)
 

@@ -270,6 +270,15 @@ COMMAND_ENDPOINTS: Final = (
         example={"status": "blocked"},
     ),
     *_endpoints(
+        "set_account_limits",
+        "Accounts",
+        """Sets how many open orders and how much allowance every account has, or with `account` one of them.
+
+        A limit that is missing stays, and 0 means none. With only `account`, it has the venue's limits again.""",
+        ("POST", "/v1/account-limits"),
+        example={"account": "alice", "max_open_orders": 50_000},
+    ),
+    *_endpoints(
         "cancel_after",
         "Accounts",
         """Cancels all orders of the account after `timeout_s` seconds, unless this is repeated before.

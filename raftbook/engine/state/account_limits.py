@@ -1,0 +1,136 @@
+"""The limits of accounts, and what each account has used (SEMANTICS.md, rules 58 to 60).
+
+A command runs to its end, so work is limited where it enters. One request pays for one order, and an account has only
+so many live ones. No request pays for the later tips of an iceberg, or for a search of the book. These two take the
+account's allowance, which comes back with log time.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.vocabulary.records import AccountLimits, UsageRecord
+from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, Reason
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order import Account
+
+LOOKS_OF_A_TIP: Final = 100
+"""So many looks at resting orders use as much of the allowance as the next tip of an iceberg."""
+
+_RETURN_NS: Final = 10 * SECOND_NS
+"""A whole allowance comes back in this time."""
+_SPARE_TIMES: Final = 1_000
+
+_TOO_MANY_ORDERS: Final = Refusal(
+    Reason.TOO_MANY_OPEN_ORDERS,
+    "the account has as many open orders as it may have in all instruments; cancel one, or ask the operator for more",
+)
+_TOO_MANY_TIPS: Final = Refusal(
+    Reason.TOO_MANY_OPEN_ORDERS,
+    "the icebergs of this account have as many tips as they may; show more of each, cancel one, or wait some seconds",
+)
+_TOO_MANY_LOOKS: Final = Refusal(
+    Reason.TOO_MANY_MATCHES,
+    "the account's last orders have searched the book too much; wait a second, or enter a limit order with ioc",
+)
+
+
+@final
+class AccountLimiter:
+    """`venue` has the limits of all accounts, and `own` those of single ones. `is_on` is False until one is set.
+
+    `used_until` has, by account, the log time at which all of its allowance has come back. A time that has passed is
+    not part of the state.
+    """
+
+    __slots__ = ("_most_orders", "_most_times", "is_on", "own", "used_until", "venue")
+
+    def __init__(self) -> None:
+        self.venue = AccountLimits(None, None, None)
+        self.own: dict[str, AccountLimits] = {}
+        self.used_until: dict[str, int] = {}
+        self.is_on = False
+        self._most_orders: i64 = 0
+        """That of `venue`. Compiled, each order reads this faster."""
+        self._most_times = _SPARE_TIMES
+
+    def change(self, named: AccountLimits) -> None:
+        """Set the limits that are not None. An account for which none is named loses its own."""
+        name, orders, allowance = named.account, named.max_open_orders, named.allowance
+        before = self.venue if name is None else self.own.get(name, named)
+        after = AccountLimits(
+            name,
+            before.max_open_orders if orders is None else orders,
+            before.allowance if allowance is None else allowance,
+        )
+        self.is_on = True
+        if name is None:
+            self.venue, self._most_orders = after, after.max_open_orders or 0
+            self.used_until.clear()
+            return
+        self.own[name] = after
+        self.used_until.pop(name, None)
+        if orders is None and allowance is None:
+            del self.own[name]
+
+    def most_orders(self, name: str | None) -> i64:
+        """The limit that applies to this account, or to the venue. 0 means none."""
+        own = self.own.get(name) if self.own and name is not None else None
+        if own is None or own.max_open_orders is None:
+            return self._most_orders
+        return own.max_open_orders
+
+    def allowance(self, name: str | None) -> int:
+        """As `most_orders`."""
+        own = None if name is None else self.own.get(name)
+        return self.venue.allowance or 0 if own is None or own.allowance is None else own.allowance
+
+    def use(self, name: str, looks: int, time: int) -> None:
+        """Use some of the account's allowance, even if less is left. O(1), amortized."""
+        allowance = self.allowance(name) if self.is_on else 0
+        if allowance == 0:
+            return
+        until = max(self.used_until.get(name, 0), time) + looks * _RETURN_NS // (LOOKS_OF_A_TIP * allowance)
+        self.used_until[name] = min(until, MAX_INTEGER)
+        if len(self.used_until) > self._most_times:
+            self.used_until = self.in_use(time)
+            self._most_times = 2 * len(self.used_until) + _SPARE_TIMES
+
+    def in_use(self, time: int) -> dict[str, int]:
+        """The part of `used_until` that has not passed."""
+        return {name: until for name, until in self.used_until.items() if until > time}
+
+    def used(self, name: str, time: int) -> int:
+        """How much of the account's allowance has not come back yet, rounded up."""
+        ahead = max(0, self.used_until.get(name, 0) - time)
+        return -(-ahead * self.allowance(name) // _RETURN_NS)
+
+    def refusal_to_search(self, name: str, time: int) -> Refusal | None:
+        return _TOO_MANY_LOOKS if self.used(name, time) > self.allowance(name) else None
+
+    def refusal_of_orders(self, name: str, account: Account | None, count: i64) -> Refusal | None:
+        """Why the account cannot have so many more live orders."""
+        most = self.most_orders(name)
+        if account is not None:
+            count += account.order_count
+        return _TOO_MANY_ORDERS if 0 < most < count else None
+
+    def refusal_of_tips(self, name: str, account: Account | None, more: int, time: int) -> Refusal | None:
+        """Why the account's icebergs cannot hold so much more. `more` may be below zero."""
+        held: int = 0 if account is None else account.later_tips
+        return _TOO_MANY_TIPS if 0 < self.allowance(name) < held + more + self.used(name, time) else None
+
+    def usage(self, name: str, account: Account | None, time: int) -> UsageRecord:
+        return UsageRecord(
+            name,
+            0 if account is None else account.order_count,
+            self.most_orders(name),
+            0 if account is None else account.later_tips,
+            min(self.used(name, time), MAX_INTEGER),
+            self.allowance(name),
+            name in self.own,
+        )
