@@ -46,6 +46,7 @@ TYPES: Final[Mapping[str, Any]] = {
     "LedgerLine": answers.LedgerLine,
     "Candle": answers.Candle,
     "Candles": answers.Candles,
+    "Omitted": answers.Omitted,
     "Report": answers.Report,
     "Indication": answers.Indication,
     "Book": answers.Book,

@@ -66,7 +66,13 @@ def report_view(report: Json) -> Group:
     lines = [event_line(event) for event in report.get("events") or ()]
     if report.get("next") is not None:
         lines.append(f"ask again at {report['next']}")
+    if "omitted" in report:
+        lines.append(_omitted_line(report["omitted"]))
     return Group(outcome, *table, *(Text(f"  {line}") for line in lines))
+
+
+def _omitted_line(paths: Json) -> str:
+    return f"more events are omitted; see the trades at {paths['trades']}, and the orders at {paths['ended_orders']}"
 
 
 def report_line(report: Json) -> str:
@@ -75,7 +81,8 @@ def report_line(report: Json) -> str:
         return f"pending  {report['origin']} / {report['origin_sequence']}"
     events = report.get("events") or [{**report, "event": "command_rejected"}]  # One without a place in the log.
     warning = f"; warning: {report['warning']}".replace("\n", "; ") if "warning" in report else ""
-    return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + warning
+    omitted = f"; {_omitted_line(report['omitted'])}" if "omitted" in report else ""
+    return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + omitted + warning
 
 
 _WORDS: Final = {

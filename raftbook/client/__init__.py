@@ -85,6 +85,7 @@ __all__ = [
     "Node",
     "NodeDigests",
     "NodeHistory",
+    "Omitted",
     "Order",
     "OrderBook",
     "OrderChange",

@@ -322,6 +322,13 @@ class Candles(TypedDict):
     candles: list[Candle]
 
 
+class Omitted(TypedDict):
+    """Where to `GET` what a long report leaves out: the trades and the ended orders of its moment, from the history."""
+
+    trades: str
+    ended_orders: str
+
+
 class Report(TypedDict):
     """The result of a command.
 
@@ -330,6 +337,7 @@ class Report(TypedDict):
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
     The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
+    With `omitted`, the command had more than 50,000 events. The report has the first of them, and those that close it.
     """
 
     status: Literal["accepted", "rejected", "pending"]
@@ -345,6 +353,7 @@ class Report(TypedDict):
     field: NotRequired[str | None]
     duplicate: NotRequired[bool]
     next: NotRequired[str]
+    omitted: NotRequired[Omitted]
     warning: NotRequired[str]
 
 

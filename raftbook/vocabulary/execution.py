@@ -252,6 +252,15 @@ class Execution:
             begin, at = at, after_fields(raw, at, 1)
             yield decode_event(raw[begin:at])
 
+    def last_event(self) -> Event | None:
+        """It passes over the others without decoding them."""
+        if self.event_count == 0:
+            return None
+        if self.result is None:
+            return self.events[-1]
+        raw = self.result.events
+        return decode_event(raw[after_fields(raw, self.first, self.event_count - 1) : self.end])
+
     @property
     def order(self) -> OrderState | None:
         named = self._named()
@@ -356,9 +365,11 @@ class Report:
     """What became of one submission; `execution` is None while it is pending."""
 
     # Compiled, a NamedTuple takes ten times as long to make.
-    __slots__ = ("execution", "origin", "sequence")
+    __slots__ = ("execution", "origin", "sequence", "whole")
 
     def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
         self.origin = origin
         self.sequence = sequence
         self.execution = execution
+        self.whole: Execution | None = None
+        """Set only if `execution` lacks events (readers/long_reports.py). This one has all."""

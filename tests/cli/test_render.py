@@ -294,6 +294,13 @@ class TestReport:
         (_, where) = render.report_view({**report, "log_index": None, "order": None, "events": []}).renderables
         assert where.plain.strip() == "ask again at /v1/submissions/n1.1/4"
 
+    def test_a_shortened_one_says_where_the_rest_is(self):
+        omitted = {"trades": "/v1/trades?x", "ended_orders": "/v1/orders?x"}
+        report = {"status": "accepted", "events": [{"event": "ticked"}], "omitted": omitted}
+        words = "more events are omitted; see the trades at /v1/trades?x, and the orders at /v1/orders?x"
+        assert render.report_view(report).renderables[-1].plain.strip() == words
+        assert render.report_line(report).endswith(words)
+
 
 def test_a_node_that_was_not_compared_is_told_in_a_few_words():
     nodes = (NodeDigests("n1", "http://n1", 7, "ab"), NodeDigests("n2", "http://n2", problem="it is gone; start it"))

@@ -59,6 +59,7 @@ class _Accepted(Struct, array_like=True, tag=ACCEPTED):
     order: Raw
     events: Raw
     warning: str | None
+    omitted: dict[str, str] | None = None
 
 
 class _Rejected(_Accepted, tag=REJECTED):
@@ -111,6 +112,8 @@ class AnswerReader:
             report = report_to_json(answer.origin, answer.sequence, execution, self._instruments)
             if answer.warning is not None:
                 report["warning"] = answer.warning
+            if answer.omitted is not None:
+                report["omitted"] = answer.omitted
             return {"request_id": answer.request_id, "report": report}
         if isinstance(answer, _Pending):
             return {"request_id": answer.request_id, "report": report_to_json(answer.origin, answer.sequence, None, {})}

@@ -15,7 +15,8 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from raftbook.errors import NotHeldError, NotReadyError
-from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Report
+from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution, Report
+from raftbook.vocabulary.readers.long_reports import MOST_EVENTS, LongReport
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
@@ -43,11 +44,6 @@ def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
         future.set_result(None)
 
 
-def _reports_of(result: EntryResult, run: ExecutedRun, first: i64, end: i64) -> list[Report]:
-    """Of the run's executions from `first` to before `end`."""
-    return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
-
-
 class Publisher:
     """Takes executions in as the log is applied, and wakes whoever waits for them. O(log waiters) an entry."""
 
@@ -63,6 +59,9 @@ class Publisher:
         self._listeners: dict[str, OrderedDict[int, _Listener]] = {}
         """By origin and first sequence, the lowest first."""
         self._tickets = 0
+        self.most_events: int = MOST_EVENTS
+        self._long: dict[ExecutedRun, dict[int, LongReport]] = {}
+        """The long reports that somebody has asked for, by run and sequence."""
 
     # What the log tells.
 
@@ -94,7 +93,7 @@ class Publisher:
     def _tell_run(self, result: EntryResult, run: ExecutedRun) -> None:
         for due in self._due(run.origin, run.first_sequence + run.count):
             assert due.first >= run.first_sequence, "a listener has missed a run"
-            due.call(_reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
+            due.call(self._reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
 
     def _due(self, origin: str, end: int) -> list[_Listener]:
         """Takes what listeners wait for before the sequence `end`."""
@@ -112,7 +111,10 @@ class Publisher:
     def _forget_oldest_run(self) -> None:
         origin = self._origins.popleft()
         runs = self._runs[origin]
-        self._held_count -= runs.popleft()[1].count
+        _, run = runs.popleft()
+        self._held_count -= run.count
+        if self._long:
+            self._long.pop(run, None)
         if not runs:
             del self._runs[origin]
 
@@ -156,6 +158,21 @@ class Publisher:
 
     # What others ask for.
 
+    def _reports_of(self, result: EntryResult, run: ExecutedRun, first: i64, end: i64) -> list[Report]:
+        """Of the run's executions from `first` to before `end`."""
+        if result.event_count > self.most_events:
+            return [self._bounded(run, result.execution(run, at)) for at in range(first, end)]
+        return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
+
+    def _bounded(self, run: ExecutedRun, execution: Execution) -> Report:
+        """Every report leaves the node through here, so no door sees more than about `most_events`."""
+        if execution.event_count <= self.most_events:
+            return Report(run.origin, execution.sequence, execution)
+        of_run = self._long.setdefault(run, {})
+        if execution.sequence not in of_run:
+            of_run[execution.sequence] = LongReport(execution, self.most_events)
+        return of_run[execution.sequence].report(execution)
+
     def reports(self, origin: str, first_sequence: int, count: int) -> list[Report]:
         """What is known now of `count` submissions, whether it is anything or not.
 
@@ -169,7 +186,7 @@ class Publisher:
             if place + size <= 0:
                 break
             if place < count:
-                held = _reports_of(result, run, max(0, -place), min(size, count - place))
+                held = self._reports_of(result, run, max(0, -place), min(size, count - place))
                 reports[max(0, place) : place + size] = held
         return [report or Report(origin, first_sequence + at, None) for at, report in enumerate(reports)]
 

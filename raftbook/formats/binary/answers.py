@@ -29,14 +29,14 @@ class AnswerWriter:
         self._origin = ""
         self._origin_bytes = b""
 
-    def report(self, request_id: i64, execution: Execution, warning: str | None) -> None:
-        """O(size of the events) for a copy, if they are bytes."""
+    def report(self, request_id: i64, execution: Execution, warning: str | None, omitted: object = None) -> None:
+        """O(size of the events) for a copy, if they are bytes. Only a shortened report has the field `omitted`."""
         execution = execution.as_bytes()
         order, events = execution.order_bytes(), execution.event_bytes()
         if execution.origin != self._origin:
             self._origin, self._origin_bytes = execution.origin, encode_plain(execution.origin)
         out = self._out
-        write_array_head(out, _REPORT_FIELDS)
+        write_array_head(out, _REPORT_FIELDS if omitted is None else _REPORT_FIELDS + 1)
         write_integer(out, ACCEPTED if execution.accepted else REJECTED)
         write_integer(out, request_id)
         out.write(self._origin_bytes)
@@ -47,6 +47,8 @@ class AnswerWriter:
         write_array_head(out, execution.event_count)
         out.write(events)
         out.write(NO_VALUE if warning is None else encode_plain(warning))
+        if omitted is not None:
+            out.write(encode_plain(omitted))
         self._added()
 
     def other(self, *fields: object) -> None:

@@ -286,6 +286,13 @@ if not TYPE_CHECKING:
     TransferDone = _EVENTS[EventKind.TRANSFERRED]
 
 
+class Omitted(Struct, kw_only=True, forbid_unknown_fields=True):
+    """Where to `GET` what a long report leaves out: the trades and the ended orders of its moment, from the history."""
+
+    trades: str
+    ended_orders: str
+
+
 class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     """The result of a command.
 
@@ -294,6 +301,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
     The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
+    With `omitted`, the command had more than 50,000 events. The report has the first of them, and those that close it.
     """
 
     status: Literal["accepted", "rejected", "pending"]
@@ -309,6 +317,7 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     field: str | UnsetType | None = UNSET
     duplicate: Literal[True] | UnsetType = UNSET
     next: str | UnsetType = UNSET
+    omitted: Omitted | UnsetType = UNSET
     warning: str | UnsetType = UNSET
 
 

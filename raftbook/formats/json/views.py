@@ -152,6 +152,13 @@ def report_to_json(
     return _decode(report_bytes(origin, origin_sequence, execution, instruments))
 
 
+def omitted_to_json(execution: Execution) -> Json:
+    """For a report that lacks events: the paths at which the history has the trades and ended orders of its entry."""
+    time: int = execution.timestamp
+    query = f"from_time={time}&to_time={time + 1}&at_least={execution.log_index}&sort=oldest&limit=10000"
+    return {"trades": f"/v1/trades?{query}", "ended_orders": f"/v1/orders?status=closed&{query}"}
+
+
 # --- Commands --------------------------------------------------------------------------------------------------------
 
 _Number: Final[Any] = Number

@@ -14,6 +14,7 @@ from msgspec import Raw
 
 from raftbook.formats.json import Json, dumps, event_to_json, report_to_json
 from raftbook.formats.json.report_text import write_report
+from raftbook.formats.json.views import omitted_to_json
 from raftbook.records.feed.accounts import accounts_of, is_public, without_others
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.server.formats.slices import Items
@@ -48,17 +49,25 @@ class ReportWriter:
 
     def write(self, out: BytesWriter, report: Report | Json) -> None:
         """The report as JSON text, at the end of `out`."""
-        execution = report.execution if isinstance(report, Report) else None
-        if execution is None:
+        if not isinstance(report, Report) or report.execution is None:
             out.write(dumps(self.json(report)))
-        else:
-            write_report(out, self.shown(execution), self.instruments)
+            return
+        write_report(out, self.shown(report.execution), self.instruments)
+        if report.whole is not None:
+            out.truncate(len(out) - 1)  # Its closing brace.
+            out.write(b',"omitted":%b}' % dumps(omitted_to_json(report.whole)))
 
     def json(self, report: Report | Json) -> Json:
         if not isinstance(report, Report):
             return report
         execution = None if report.execution is None else self.shown(report.execution)
-        return report_to_json(report.origin, report.sequence, execution, self.instruments)
+        return self._json(report, execution)
+
+    def _json(self, report: Report, execution: Execution | None) -> Json:
+        json = report_to_json(report.origin, report.sequence, execution, self.instruments)
+        if report.whole is not None:
+            json["omitted"] = omitted_to_json(report.whole)
+        return json
 
     def document(self, report: Report | Json) -> Json | Raw:
         """The report in an HTTP answer. The events of a long one are Items."""
@@ -70,7 +79,7 @@ class ReportWriter:
             self.write(self._out, report)
             return _Raw(self._out.getvalue())
         # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
-        json = report_to_json(report.origin, report.sequence, execution.replaced(events=()), self.instruments)
+        json = self._json(report, execution.replaced(events=()))
         if self._sees_all:
             events = execution.each_event()
             json["events"] = Items(range(execution.event_count), lambda _: self._event_json(next(events)))
@@ -90,7 +99,8 @@ def is_own(execution: Execution, caller: Caller) -> bool:
         return caller.is_for(execution.order.account)
     if execution.orders:
         return caller.is_for(execution.orders[0].account)
-    return any(not is_public(last) and _concerns(last, caller) for last in execution.events[-1:])
+    last = execution.last_event()
+    return last is not None and not is_public(last) and _concerns(last, caller)
 
 
 def _concerns(event: Event, caller: Caller) -> bool:

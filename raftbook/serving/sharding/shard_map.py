@@ -268,6 +268,8 @@ def qualified(shard: str, report: ShardReport) -> Json:
         told["origin"] = qualified_origin = f"{shard}:{origin}"
         if "next" in report:
             told["next"] = f"/v1/submissions/{qualified_origin}/{sequence}"
+    if "omitted" in report:
+        told["omitted"] = {what: f"{path}&shard={shard}" for what, path in report["omitted"].items()}
     return told
 
 
@@ -285,8 +287,8 @@ def _reports(shard: str, outcome: Outcome, count: int) -> list[Json | None]:
 def _of_all_shards(reports: Sequence[dict[str, Any]]) -> Json:
     """Accepted where all shards did, rejected where one did not, pending while one is; each shard's stands within.
 
-    It has no place in any one log, so no log index and no origin; `reason`, `detail` and `next` are of the first shard
-    that has one.
+    It has no place in any one log, so no log index and no origin; `reason`, `detail`, `next` and `omitted` are of
+    the first shard that has one.
     """
     statuses = [report["status"] for report in reports]
     status = next((status for status in ("pending", "rejected") if status in statuses), "accepted")
@@ -298,7 +300,7 @@ def _of_all_shards(reports: Sequence[dict[str, Any]]) -> Json:
         "order": None,
         "events": [event for report in reports for event in report["events"]],
     }
-    for name in ("reason", "detail", "next"):
+    for name in ("reason", "detail", "next", "omitted"):
         value = next((report[name] for report in reports if report.get(name) is not None), None)
         if value is not None:
             joined[name] = value

@@ -93,6 +93,9 @@ class Http(OverHttp):
         answer = (await self._client.post("/v1/order-lists", json=fields, params=self._wait)).json()
         return answer.get("report", answer)
 
+    async def place(self, fields: dict) -> dict:
+        return (await self._client.post("/v1/orders", json=fields)).json()
+
     async def cancel_all(self) -> int:
         """Returns how many canceled orders the answer has."""
         return _canceled((await self._client.delete("/v1/orders", params={"account": "alice"})).json())
@@ -110,6 +113,9 @@ class HttpBatch(Http):
 
     async def link(self, fields: dict) -> dict:
         return await self._submit({"op": "new_list", **fields}, **self._wait)
+
+    async def place(self, fields: dict) -> dict:
+        return await self._submit({"op": "new", **fields})
 
     async def cancel_all(self) -> int:
         return _canceled(await self._submit({"op": "cancel_all", "account": "alice"}))
@@ -139,6 +145,9 @@ class Stream(OverHttp):
     async def link(self, fields: dict) -> dict:
         answer = await self._ask("new_list", fields, self._wait_s)
         return answer.get("error") or answer["report"]
+
+    async def place(self, fields: dict) -> dict:
+        return (await self._ask("new", fields, self._wait_s))["report"]
 
     async def cancel_all(self) -> int:
         return _canceled((await self._ask("cancel_all", {"account": "alice"}, 6))["report"])

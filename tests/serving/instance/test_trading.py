@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -11,6 +12,7 @@ from raftbook.notary.notes import Note
 from raftbook.vocabulary.commands import RevokeKey
 from tests.serving.instance.conftest import refusal
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
+from tests.support.long_reports import KEPT, ORDERS, sell_many, shorten_reports
 
 
 async def test_two_participants_trade_through_their_instances_and_have_the_books_of_the_venue(venue):
@@ -135,3 +137,13 @@ async def test_it_stops_when_its_key_is_revoked(venue):
     instance = await venue.instance()
     venue.leader.execute(RevokeKey(ALICE.key_id))
     assert (await instance.fault()).code == "key_revoked"
+
+
+async def test_the_trades_that_a_long_report_omits_are_read_at_the_instance(venue):
+    shorten_reports(venue.leader)
+    sell_many(venue.leader)
+    alice = await venue.instance()
+    report = await alice.client.buy("ACME", ORDERS, price="100", account="alice")
+    path, _, query = report["omitted"]["trades"].partition("?")
+    assert len(report["events"]) == KEPT
+    assert len((await alice.client.get(path, dict(parse_qsl(query)))).document) == ORDERS

@@ -13,6 +13,7 @@ from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.serving.sharding.shards import problem_from
 from tests.serving.sharding.conftest import Link
+from tests.support.long_reports import ORDERS, followed, sell_many, shorten_reports
 from tests.support.memory_node import ORIGIN
 from tests.support.money import fund
 from tests.support.sample_orders import ACME, bracket, order, sell
@@ -457,3 +458,11 @@ async def test_the_gateway_takes_no_command_of_a_session(market):
     for answer in (await market.http.get("/v1/fix/sessions"), await market.http.delete("/v1/fix/sessions/a/RAFTBOOK")):
         assert (answer.status_code, "ask a node of the shard" in answer.text) == (409, True)
     assert [service.taken for service in market.services.values()] == taken
+
+
+async def test_the_orders_that_a_long_report_omits_are_read_through_the_gateway(market):
+    shorten_reports(market.services["north"])
+    sell_many(market.services["north"])
+    report = (await market.http.delete("/v1/orders", params={"account": "bob"})).json()
+    assert [one.get("omitted") for one in report["shards"]] == [report["omitted"], None]
+    assert len(await followed(market.http, report["omitted"]["ended_orders"])) == ORDERS

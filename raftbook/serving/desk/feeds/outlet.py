@@ -11,6 +11,7 @@ from raftbook.serving.server.conversation import Sink
 from raftbook.serving.server.formats.frames import Encoding
 
 FELL_BEHIND: Final = 4008
+_LONG_BYTES: Final = 1 << 18
 
 
 class Outlet:
@@ -40,6 +41,13 @@ class Outlet:
         """Queues frames until `flush`. Returns True if nothing was queued before."""
         self._queued.append(frames)
         return len(self._queued) == 1
+
+    def queue_answer(self, frame: bytes) -> None:
+        """As `queue`. A long report does not count towards the limit, or the next answer would end the connection."""
+        if len(frame) > _LONG_BYTES:
+            self.write_long([frame])
+        else:
+            self._queued.append(frame)
 
     def write_long(self, pieces: Sequence[bytes]) -> None:
         """Writes a snapshot or a long answer, after all queued frames. The limit then counts from its end."""

@@ -31,7 +31,7 @@ from raftbook.serving.doors.binance.handlers.answers import (
 )
 from raftbook.serving.doors.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
 from raftbook.serving.doors.binance.handlers.order_reads import is_named
-from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
+from raftbook.vocabulary.commands import CancelAll, CancelOrder, Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
@@ -168,6 +168,8 @@ async def submit(call: Call, command: Command) -> Execution:
         (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
     else:
         report = await call.submit(call.caller, command)
+    if report.whole is not None and type(command) is CancelAll:
+        return report.whole  # Binance's answer is a list of the orders. It cannot say that some are missing.
     return execution_of(report)
 
 

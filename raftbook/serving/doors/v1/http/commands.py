@@ -122,8 +122,8 @@ COMMAND_ENDPOINTS: Final = (
         """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
         mistake.
 
-        All orders end at once. The report has an event for each, and its last event counts them. At feature level 5,
-        it has the events of the first 1,000 only, and the feeds have the others.""",
+        All orders end at once. The report has an event for each of the first 50,000, and its last event counts all. At
+        feature level 5, it has the events of the first 1,000 only, and the feeds have the others.""",
         ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
     ),
     *_endpoints(
@@ -193,8 +193,8 @@ COMMAND_ENDPOINTS: Final = (
         "Market",
         """Cancels all orders of an instrument, of all accounts. Its status stays.
 
-        All orders end at once. The report has an event for each, and its last event counts them. At feature level 5,
-        it has the events of the first 1,000 only, and the feeds have the others.""",
+        All orders end at once. The report has an event for each of the first 50,000, and its last event counts all. At
+        feature level 5, it has the events of the first 1,000 only, and the feeds have the others.""",
         ("DELETE", "/v1/instruments/{symbol}/orders", VALID_FOR),
     ),
     *_endpoints(

@@ -36,7 +36,7 @@ def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> 
     out, writer = BytesWriter(), visit.writer()
     for request in requests:
         try:
-            outlet.queue(_frame(request, writer, out, warnings.get(request) if of_lists else None))
+            outlet.queue_answer(_frame(request, writer, out, warnings.get(request) if of_lists else None))
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             outlet.queue(_frame_with(request.label, "error", problem_json(unexpected(error))))
     outlet.flush()

@@ -11,6 +11,7 @@ from raftbook.formats.binary.answers import AnswerWriter
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import command_to_json
 from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json.views import omitted_to_json
 from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
@@ -94,7 +95,8 @@ class BinaryEntry:
         else:
             if len(writer.instruments) != len(self._told_symbols):
                 self._tell(writer.instruments)
-            self._answers.report(request_id, writer.shown(report.execution), warning)
+            omitted = None if report.whole is None else omitted_to_json(report.whole)
+            self._answers.report(request_id, writer.shown(report.execution), warning, omitted)
 
     def _tell(self, instruments: Mapping[str, Instrument]) -> None:
         """Events have prices and quantities in the units of their instrument, from its floor. These never change."""
@@ -109,7 +111,7 @@ class BinaryEntry:
 
     def _flush(self) -> None:
         for message in self._answers.take():
-            self._outlet.queue(binary_frame(message))
+            self._outlet.queue_answer(binary_frame(message))
         self._outlet.flush()
 
 
