@@ -107,6 +107,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     live_count = sum(len(account.open_orders) for account in registry.accounts.values())
     require(resting_count == live_count, "every live order waits in its book, and no other does")
     _check_groups(state)
+    _check_limits(state)
     auctions = {symbol: book for symbol, book in state.books.items() if book.phase == AUCTION}
     require(state.journal.auctions == auctions, "the auctions are the books in auction")
     _check_expiries(state, expiring)
@@ -354,10 +355,9 @@ def _check_registry(registry: OrderRegistry) -> None:
             registry.closed.by_account.get(name) is (account.closed_orders or None),
             f"account {name}: it knows its closed orders",
         )
-        previous_id = tips = 0
+        previous_id = 0
         for client_order_id, order in account.open_orders.items():
             let_others_run()
-            tips += later_tips(order.quantity, order.display_quantity)
             if previous_id >= order.order_id:
                 raise broken(f"account {name}: open orders are in order-id order")
             previous_id = order.order_id
@@ -370,8 +370,6 @@ def _check_registry(registry: OrderRegistry) -> None:
             earlier = account.closed_orders.get(client_order_id)
             if earlier is not None and _generation(earlier) >= number_in(order.tail, "generation"):
                 raise broken(f"account {name}: a client order id is unique among open and remembered orders")
-        if (account.order_count, account.later_tips) != (len(account.open_orders), tips):
-            raise broken(f"account {name}: its live orders and their tips are counted")
         listed += len(account.open_orders)
     require(
         listed + sum(map(len, registry.closed.by_account.values())) == len(orders),
@@ -403,7 +401,7 @@ def _check_groups(state: State) -> None:
                 trailing[order.symbol] = trailing.get(order.symbol, 0) + 1
         in_books: dict[str, int] = {}
         for group, count in counts.items():
-            is_listed = (group in group.in_book.groups) == (group.reason is None or registry.level5 is None)
+            is_listed = (group in group.in_book.groups) == (group.reason is None)
             if group.count != count or group.last is not lasts[group] or not is_listed:
                 raise broken(f"account {name}: a group counts its orders, and is listed unless they are ending")
             in_books[group.in_book.symbol] = in_books.get(group.in_book.symbol, 0) + count
@@ -417,6 +415,19 @@ def _check_groups(state: State) -> None:
             if most is not None and in_book.count > most and state.feature_level < VENUE_LEVEL:  # Then it can fall.
                 raise broken(f"account {name}: no more live orders than allowed")
     require(book_count == sum(map(len, registry.in_books.values())), "an instrument knows no other accounts")
+
+
+def _check_limits(state: State) -> None:
+    limits = state.registry.limits
+    for name, account in state.registry.accounts.items():
+        tips: int = 0
+        for order in account.open_orders.values():
+            let_others_run()
+            tips += later_tips(order.quantity, order.display_quantity)
+        if (account.order_count, account.later_tips) != (len(account.open_orders), tips):
+            raise broken(f"account {name}: its live orders and their tips are counted")
+    for name in limits.in_use(state.journal.time):
+        require(limits.allowance(name) > 0, f"account {name}: it uses an allowance only if it has one")
 
 
 def _check_closed_orders(registry: OrderRegistry) -> None:
@@ -778,9 +789,6 @@ def _check_transfers(state: State) -> None:
 def _check_accounts(state: State) -> None:
     records = state.accounts
     require(state.feature_level > 2 or not (records or state.funds.assets), "there is money from feature level 3 on")
-    limits = state.registry.limits
-    for name in limits.in_use(state.journal.time):
-        require(limits.allowance(name) > 0, f"account {name}: it uses an allowance only if it has one")
     cancel_times = [(record.cancel_at, name) for name, record in records.items() if record.cancel_at is not None]
     require(state.cancel_times == sorted(cancel_times), "each `cancel_after` is listed by its time")
     for name, record in records.items():

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from raftbook.engine import (
     AccountEvent,
+    AccountLimitsEvent,
     AssetEvent,
     AuctionEvent,
     BalanceRecord,
@@ -103,6 +104,8 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(_render_node(event.node))
         case AssetEvent() | TransferEvent() | FeesEvent() | AccountEvent():
             words += _words_of_money(event)
+        case AccountLimitsEvent():
+            words.append(f"{event.account or 'venue'}: {event.max_open_orders} orders, allowance {event.allowance}")
         case SessionEvent():
             words.append(_render_session(event.session))
         case SessionRejection():

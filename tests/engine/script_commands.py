@@ -34,6 +34,7 @@ from raftbook.engine import (
     Role,
     SelfTradePrevention,
     SelfTrades,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -148,6 +149,10 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
         case ["limits", symbol]:
             numbers = [_optional(named, name, _number) for name in SetLimits._fields[1:-2]]
             return SetLimits(symbol, *numbers, _optional(named, "max_open_orders", int), not_after)
+        case ["account_limits", *accounts]:
+            [account] = accounts or [None]
+            orders, allowance = _optional(named, "max_open_orders", int), _optional(named, "allowance", int)
+            return SetAccountLimits(account, orders, allowance, not_after)
         case ["clear", symbol]:
             return ClearBook(symbol, not_after)
         case ["tick"]:

@@ -27,6 +27,8 @@
     credit alice 500 USD
     block alice                                         or `unblock`
     alice cancel_after 60
+    account_limits [alice] [max_open_orders=3] [allowance=10]
+    usage alice                                         shows its limits, and what it takes of them
     balances alice bob                                  shows what they have
     schedule ACME 09:00=trading 17:30=auction/900       [zone=Europe/Berlin] [days=mon,tue] [holidays=2027-03-26]
                                                         [volatility=120] [end=2027-03-25T11:00]; /900 is `every_s`
@@ -39,6 +41,7 @@
     node n4 [voter] [peer=n4:1] [api=n4:2]              adds a node
     promote n4
     remove n4
+    fill_book 34 alice sell 1 ACME @ 1                  so many such orders; no answer
     fill_nodes                                          adds nodes until there are as many as there may be; no answer
     fill_transfers 47                                   so many deposits of 1 USD, to as many accounts; no answer
     fill_sessions alice                                 as many sessions as an account may have; no answer
@@ -133,6 +136,10 @@ class Session:
             case ["work_limits", *limits]:
                 self.limit_work(WorkLimits(**{name: int(most) for name, most in (one.split("=") for one in limits)}))
                 return []
+            case ["fill_book", count, *order]:
+                names = range(self.submitted, self.submitted + int(count))
+                self.apply([parse_command(" ".join([*order, f"id=filler-{number}"])) for number in names])
+                return []
             case ["fill_nodes"]:
                 lacking = range(MOST_NODES - len(self.exchange.nodes))
                 self.apply([parse_command(f"node filler-{number}") for number in lacking])
@@ -154,6 +161,9 @@ class Session:
                 return ["none" if order is None else f"  {render_order(self.exchange, order)}"]
             case ["balances", *accounts]:
                 return render_balances(self.exchange.balances(), accounts)
+            case ["usage", account]:
+                _, orders, most, held, used, allowance, *_ = self.exchange.usage(account, self.time)
+                return [f"  {account}: {orders} of {most} orders; {held} held and {used} used of {allowance}"]
             case ["positions"]:
                 return render_positions(self.exchange.positions())
             case ["steps", symbol, count]:

@@ -66,7 +66,6 @@ class TestCheck:
             ("best_bid.better = best_bid", "the levels are linked both ways"),
             ("best_bid.parent = None", "the tree finds each level by its rank"),
             ("book.bids.tree.root.total += 1", "a branch of the tree has the total of its levels"),
-            ("exchange.journal.behind[0] = book", "unfinished work needs its level"),
             ("book.bids.remove(best_bid.head)", "a live order waits somewhere"),
             ("book.asks.best.price = book.asks.best.rank = 100", "a level is found under its price"),
             ("registry.last_order_id = 1", "order ids rise and none repeats"),
@@ -225,7 +224,10 @@ class TestCheck:
             ("dark_order.group.reason = Reason.MASS_CANCEL", "and is listed unless they are ending"),
             ("del registry.in_books['ACME']['alice']", "an instrument knows its orders there"),
             ("registry.in_books['ACME']['nobody'] = alice.in_books['ACME']", "an instrument knows no other accounts"),
-            ("registry.ending_count = 1", "the orders that are ending are counted"),
+            # Limits.
+            ("alice.order_count += 1", "its live orders and their tips are counted"),
+            ("alice.later_tips -= 1", "its live orders and their tips are counted"),
+            ("registry.limits.used_until['alice'] = 2**62", "it uses an allowance only if it has one"),
             # API keys.
             ("keys.most_keys = 3", "a bounded number of keys"),
             ("keys.key_ids.popitem()", "every public key belongs to one key"),

@@ -31,6 +31,7 @@ from raftbook.engine import (
     RevokeKey,
     Role,
     Run,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -81,6 +82,7 @@ COMMANDS = (
     Settle("RAIN", ONE),
     SetLimits("ACME", ONE),
     ClearBook("ACME"),
+    SetAccountLimits(allowance=10),
 )
 """One of every kind that can be late; each would be accepted, but for the uncross."""
 
@@ -129,7 +131,7 @@ def exchange_now():
         SetStatus("SHUT", TradingStatus.CLOSED),
         new_key("oldkey01"),
         new_key("admin001", Role.ADMIN, "*"),
-        RaiseLevel(4),
+        RaiseLevel(6),
         AddNode("n1", "n1:1", "n1:2", is_voter=True),
         AddNode("n2", "n2:1", "n2:2"),
         AddAsset("USD", 2),
@@ -156,7 +158,7 @@ def kind_of(command):
 def test_no_kind_of_command_is_forgotten_here():
     assert {type(command) for command in COMMANDS} == set(get_args(Command)) - {Malformed}
     assert {type(command) for command, _ in REFUSED} == set(get_args(Command)) - {
-        *(Tick, RaiseLevel, SetAccountStatus, CancelAfter)
+        *(Tick, RaiseLevel, SetAccountLimits, SetAccountStatus, CancelAfter)
     }
 
 

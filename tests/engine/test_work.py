@@ -1,6 +1,7 @@
-"""No command costs as much as the book is large. The cost is counted in lines that the engine executes.
+"""How much work one account can cause. The cost is counted in lines that the engine executes.
 
-The limits of work are low here, so that a book of a thousand orders is large.
+The limits are low here, so that a book of a thousand orders is large. At level 5, they bound each entry. From level 6
+on, they bound what an account can pile up, and how much it can search.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import pytest
 
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.vocabulary.commands import DivisibleEntry
-from raftbook.vocabulary.types import NO_WORK_LIMITS, WORK_LEVEL, WorkLimits
+from raftbook.vocabulary.types import NEWEST_LEVEL, NO_WORK_LIMITS, WORK_LEVEL, WorkLimits
 from tests.engine.script_commands import parse_command
 from tests.engine.test_adversarial import lines_executed
 from tests.tiers import seeds
@@ -86,7 +87,7 @@ def most_work(seed, size, limits=LIMITS):
 
 
 @pytest.mark.parametrize("seed", seeds(12, quick=3))
-def test_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_large(seed):
+def test_at_level_5_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_large(seed):
     """The indication of an auction grows most, with the square of a logarithm."""
     assert most_work(seed, LARGE) <= 2.5 * most_work(seed, SMALL)
 
@@ -94,3 +95,39 @@ def test_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_larg
 @pytest.mark.campaign
 def test_without_the_limits_it_costs_far_more():
     assert most_work(0, LARGE, NO_WORK_LIMITS) > 5 * most_work(0, SMALL, NO_WORK_LIMITS)
+
+
+ATTACKS = {
+    "a pile of orders and icebergs": (
+        [f"rich sell 20 ACME @ {MIDDLE} display=1 id=i{{n}}", f"rich sell 1 ACME @ {MIDDLE} id=s{{n}}"],
+        f"rich buy 50000 ACME @ {MIDDLE} ioc id=last",
+    ),
+    "refused market buys": ([], "poor buy ACME spend=1000000000 id=m{n}"),
+    "fok orders that fail at an own order": (
+        [f"rich sell 1 ACME @ {3 * MIDDLE} id=own"],
+        f"rich buy 5000 ACME @ {3 * MIDDLE} fok stp=cancel_newest id=f{{n}}",
+    ),
+}
+
+
+def work_of_attack(name, requests, limits):
+    """What the last command costs, or all its repetitions, beyond what as many refused limit orders cost."""
+    pile, blow = ATTACKS[name]
+    exchange = exchange_of(LARGE, LIMITS, is_auction=False)
+    exchange.feature_level = NEWEST_LEVEL
+
+    def apply(lines):
+        run = Run("after", exchange.watermarks.get("after", 0) + 1, tuple(map(parse_command, lines)))
+        return lines_executed(lambda: exchange.execute_entry(exchange.log_index + 1, Entry(0, (run,))))
+
+    apply([f"account_limits {limits}", *(line.format(n=n) for n in range(requests) for line in pile)])
+    blows = list(dict.fromkeys(blow.format(n=n) for n in range(requests)))
+    return apply(blows) - apply([f"poor buy 1 ACME @ {MIDDLE} id=dear{n}" for n in range(len(blows))])
+
+
+@pytest.mark.parametrize("name", ATTACKS)
+def test_ten_times_as_many_requests_cause_no_more_work_than_their_own(name):
+    """Without the limits, they do."""
+    limits = "max_open_orders=10 allowance=" + ("40" if "pile" in name else "4")
+    assert work_of_attack(name, 100, limits) <= 1.5 * work_of_attack(name, 10, limits)
+    assert work_of_attack(name, 100, "allowance=0") > 5 * work_of_attack(name, 10, "allowance=0")

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 END = r"\Z"
 AFTER_IMPORTS = r"^from __future__ import annotations\n"
+IMPORT_OF_LEVEL = "from raftbook.vocabulary.types import NEWEST_LEVEL as NEW\n"
 END_OF_NEW_ORDER = r"(?=\n\nFROZEN_FIELDS: )"
 
 RECIPES = {
@@ -42,26 +43,53 @@ RECIPES = {
     },
     "Add a field to an event": {
         "raftbook/vocabulary/events.py": {
-            AFTER_IMPORTS: "from typing import Annotated\nfrom raftbook.vocabulary.fields import Added\n",
-            r"(?=\n\nclass OrderFilled\()": "    last_price: Annotated[Price, Added(5)] | None = None\n",
-            r"(?=\n\nclass Rejection\()": "    maker_quantity: Annotated[Quantity, Added(5)] | None = None\n",
-            r"(?=\n\nclass KeyEvent\()": "    trade_count: Annotated[Index, Added(5)] | None = None\n",
+            AFTER_IMPORTS: IMPORT_OF_LEVEL,
+            r"(?=\n\nclass OrderFilled\()": "    last_price: Annotated[Price, Added(NEW)] | None = None\n",
+            r"(?=\n\nclass Rejection\()": "    maker_quantity: Annotated[Quantity, Added(NEW)] | None = None\n",
+            r"(?=\n\nclass KeyEvent\()": "    trade_count: Annotated[Index, Added(NEW)] | None = None\n",
         },
         "raftbook/engine/state/event_writer.py": {
-            AFTER_IMPORTS: "from raftbook.vocabulary.events import OrderEvent\n",
+            AFTER_IMPORTS: f"from raftbook.vocabulary.events import OrderEvent\n{IMPORT_OF_LEVEL}",
             r"(?=^        out\.write\(book\.listing\.heads\[kind\]\))": "        first = len(out)\n",
             r"write_integer\(out, prevented_by_order_id\)\n": """\
-        if self.feature_level >= 5 and book.last_trade != NONE:
+        if self.feature_level >= NEW and book.last_trade != NONE:
             add_fields(out, first, place_of(OrderEvent, "last_price"), 1)
             write_integer(out, book.last_trade)
 """,
             r"(?=^        if self\.tape\.is_on:\n +self\.tape\.traded\()": """\
-        if self.feature_level >= 5:
+        if self.feature_level >= NEW:
             add_fields(out, first, place_of(Trade, "maker_quantity"), 1)
             write_integer(out, maker.quantity)
 """,
-            r"else settlement\.taker_closed,\n": "            maker.quantity if self.feature_level >= 5 else None,\n",
-            r"self\.changed\(TICKED": ", self.last_trade_id if self.feature_level >= 5 else None",
+            r"else settlement\.taker_closed,\n": "            maker.quantity if self.feature_level >= NEW else None,\n",
+            r"self\.changed\(TICKED": ", self.last_trade_id if self.feature_level >= NEW else None",
+        },
+    },
+    "Add state": {
+        "raftbook/vocabulary/records.py": {
+            AFTER_IMPORTS: IMPORT_OF_LEVEL,
+            r"^    cancel_at: Time \| None = None\n": "    blocked_at: Annotated[Time, Added(NEW)] | None = None\n",
+        },
+        "raftbook/engine/state/state.py": {
+            r'^        "accounts",\n': '        "block_count",\n',
+            r"^        self\.funds = Funds\(\)\n": "        self.block_count = 0\n",
+        },
+        "raftbook/vocabulary/snapshot_rows.py": {
+            AFTER_IMPORTS: IMPORT_OF_LEVEL,
+            r"(?=\n\nclass TradesRow\()": "    block_count: Annotated[Positive, Added(NEW)] | None = None\n",
+        },
+        "raftbook/engine/snapshot.py": {
+            r"(?=^    \]\n    return write_row\(ExchangeRow)": "        state.block_count or None,\n",
+            r"^def _restore_nodes\(.*\n": "    state.block_count = row.block_count or 0\n",
+        },
+        "raftbook/engine/controls.py": {
+            AFTER_IMPORTS: IMPORT_OF_LEVEL,
+            r"^def set_account_status\(.*\n": """\
+    if state.feature_level >= NEW:
+        blocked_at = state.journal.time if command.status == BLOCKED else None
+        state.keep_account(state.account_record(command.account)._replace(blocked_at=blocked_at))
+        state.block_count += command.status == BLOCKED
+""",
         },
     },
     "Add a command": {
@@ -134,7 +162,8 @@ from raftbook.engine import AddInstrument, Entry, Exchange, NewOrder, Number, Or
 from raftbook.queries.markets import recent_trades
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, decode_command, encode_command, encode_entry, encode_events
-from raftbook.vocabulary.commands import RaiseLevel, Tick
+from raftbook.vocabulary.commands import RaiseLevel, SetAccountStatus, Tick
+from raftbook.vocabulary.types import NEWEST_LEVEL, AccountStatus
 
 buy = NewOrder("A", "a", "1", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(2, 0))
 sell = buy._replace(account="b", side=Side.SELL, quantity=Number(1, 0))
@@ -142,21 +171,28 @@ market = AddInstrument("A", 0, 0, Number(1, 0), Number(1, 0))
 
 # The log has one form of each order, so it has no false flag. The library takes False as not set.
 assert decode_command(encode_command(buy._replace(buys_only=False))).detail == "buys_only must be null or true"
-*_, placed = Exchange(feature_level=5).apply(1, Entry(0, (Run("a", 1, (market, buy._replace(buys_only=False))),)))
+exchange = Exchange(feature_level=NEWEST_LEVEL)
+*_, placed = exchange.apply(1, Entry(0, (Run("a", 1, (market, buy._replace(buys_only=False))),)))
 assert placed.accepted and placed.order.buys_only is None
 
-for level, order in ((4, buy), (5, buy._replace(urgency=2, buys_only=True))):
+for level, order in ((NEWEST_LEVEL - 1, buy), (NEWEST_LEVEL, buy._replace(urgency=2, buys_only=True))):
     machine = StateMachine()
     commands = (RaiseLevel(level), market, order, sell, buy._replace(client_order_id="2"), Tick())
     result = machine.apply(1, encode_entry(0, [RawRun("a", 1, [*map(encode_command, commands)])]))
     events = [event for execution in result for event in execution.events]
     assert encode_events(events).endswith(result.events), "the engine and the encoder write the same bytes"
-    assert (events[-1].trade_count, events[-2].last_price) == ((None, None) if level == 4 else (1, 1))
+    assert (events[-1].trade_count, events[-2].last_price) == ((None, None) if level < NEWEST_LEVEL else (1, 1))
     restored = StateMachine.from_snapshot(machine.to_snapshot())
     assert restored.to_snapshot() == machine.to_snapshot()
-    assert recent_trades(restored, "A")[0].maker_quantity == (None if level == 4 else 2)
+    assert recent_trades(restored, "A")[0].maker_quantity == (None if level < NEWEST_LEVEL else 2)
     kept = restored.exchange.order(1)
     assert (kept.urgency, kept.buys_only) == (order.urgency, order.buys_only)
+
+    block = encode_command(SetAccountStatus("b", AccountStatus.BLOCKED))
+    [blocked] = machine.apply(2, encode_entry(7, [RawRun("b", 1, [block])]))
+    restored = StateMachine.from_snapshot(machine.to_snapshot()).exchange
+    found = (blocked.events[-1].account.blocked_at, restored.accounts["b"].blocked_at, restored.block_count)
+    assert found == ((None, None, 0) if level < NEWEST_LEVEL else (7, 7, 1))
 """
 
 CONTRIBUTING = (PROJECT_FOLDER / "docs/contributing.md").read_text()
@@ -183,9 +219,10 @@ def test_every_path_in_the_recipes_exists():
 
 def changed_copy(copy: Path) -> Path:
     """The source without its compiled modules, after all recipes."""
-    for folder in ("raftbook", "raftbook_bench", "cli", "cluster_configs", "deploy", "docs", "tools"):
+    for folder in ("raftbook", "raftbook_bench", "cli", "cluster_configs", "deploy", "docs", "tools", "tests"):
         shutil.copytree(PROJECT_FOLDER / folder, copy / folder, ignore=shutil.ignore_patterns("*.so"))
-    shutil.copy(PROJECT_FOLDER / "pyproject.toml", copy)
+    for name in ("pyproject.toml", "CHANGELOG.md"):
+        shutil.copy(PROJECT_FOLDER / name, copy)
     for recipe in RECIPES.values():
         for name, insertions in recipe.items():
             text = (copy / name).read_text()
@@ -212,6 +249,7 @@ async def test_a_node_has_what_the_recipes_add(tmp_path):
         cluster.node_environments["n1"] = {"PYTHONPATH": str(copy)}
         cluster.start()
         python(copy, "-c", LIBRARY)
+        python(copy, "-m", "pytest", "tests/engine/test_determinism.py", "-k", "released")
         use_the_generator(copy)
         await cluster.wait_for_leader(deadline_s=DEADLINE_S)
         with httpx.Client(base_url=cluster.url("n1"), trust_env=False, timeout=DEADLINE_S) as node:
@@ -220,6 +258,7 @@ async def test_a_node_has_what_the_recipes_add(tmp_path):
             use_the_command_line(copy, cluster.url("n1"))
             use_the_command(node)
             use_the_endpoint(node)
+            use_the_state(node)
         assert await cluster.terminate() == {"n1": 0}
 
 
@@ -280,3 +319,8 @@ def use_the_command(node: httpx.Client) -> None:
 def use_the_endpoint(node: httpx.Client) -> None:
     assert node.get("/v1/instruments/ACME/trade-count").json() == {"count": 1}
     assert node.get("/v1/instruments/NONE/trade-count").json()["code"] == "unknown_symbol"
+
+
+def use_the_state(node: httpx.Client) -> None:
+    blocked = node.patch("/v1/accounts/alice", json={"status": "blocked"}).json()["events"][-1]
+    assert blocked["blocked_at"] == blocked["timestamp"]

@@ -571,7 +571,7 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, clear_book$",
+            "op: .*expected one of new, cancel, .*, set_account_limits$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply"),
         ("[" * 10_000_000, None, "at most 16384 bytes"),
