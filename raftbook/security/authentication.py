@@ -192,8 +192,11 @@ class Authenticator:
         _refuse_revoked(record)
         return record
 
-    def check_claim(self, claim: SignedClaim, now: int) -> KeyRecord:
-        """The key that the request names, after all cheap checks. Call `check_signature` next."""
+    def check_claim(self, claim: SignedClaim, now: int, stood_still_s: float = 0.0) -> KeyRecord:
+        """The key that the request names, after all cheap checks. Call `check_signature` next.
+
+        Raises BusyError if the request may be too old only because the node has read nothing for `stood_still_s`.
+        """
         record = self._key_of(claim.key_id)
         if record is None:
             raise unauthenticated(f"there is no key {claim.key_id[:64]!a}; ask an administrator for one")
@@ -202,6 +205,12 @@ class Authenticator:
             raise unauthenticated("a read key cannot sign; send it as `Authorization: Bearer …`")
         if NONCE_PATTERN.fullmatch(claim.nonce) is None:
             raise unauthenticated(f"{NONCE_HEADER} must be 16 to 64 characters of A-Z a-z 0-9 _ -")
+        if WINDOW_NS < now - claim.timestamp <= WINDOW_NS + stood_still_s * 1e9:
+            raise BusyError(
+                f"this node could read no request for {stood_still_s:.1f} s, for example because very many orders "
+                "ended at once, and a signature is valid for 5 s; nothing was taken, so sign the request again and "
+                "send it"
+            )
         if abs(now - claim.timestamp) > WINDOW_NS:
             off_s = (claim.timestamp - now) / 1e9
             raise unauthenticated(

@@ -191,7 +191,7 @@ class HistoryKeeper:
         message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes))
         self._told_index = self._index
         self._waiting.append((self._index, message))
-        self._waiting_bytes += len(message)
+        self._waiting_bytes += _counted_bytes(message)
         self._write(message)
         if self._waiting_bytes > _MOST_WAITING_BYTES and self._process is not None:
             self._waiting.clear()
@@ -335,7 +335,7 @@ class HistoryKeeper:
         elif isinstance(message, Kept):
             self._ends = 0
             while self._waiting and self._waiting[0][0] <= message.index:
-                self._waiting_bytes -= len(self._waiting.popleft()[1])
+                self._waiting_bytes -= _counted_bytes(self._waiting.popleft()[1])
         elif isinstance(message, Synced):
             self._synced_index = message.index
             self._is_confirmed |= message.index > 0
@@ -352,6 +352,11 @@ class HistoryKeeper:
                 _log.warning("the history cannot be written; orders are executed all the same", reason=message.reason)
             else:
                 _log.info("the history is written again")
+
+
+def _counted_bytes(message: bytes) -> int:
+    """One huge entry must not reach the limit by itself. All nodes would drop it, so none could supply it later."""
+    return min(len(message), _MOST_WAITING_BYTES // 2)
 
 
 def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:

@@ -13,6 +13,10 @@ from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks
 
 BEATS_AFTER_WORK: Final = 2
 """Enough for the garbage collector to scan the young objects once more, and those that survived a scan."""
+_LONG_S: Final = 0.5
+"""Even an idle node has a timer more often than this."""
+_CATCHING_UP_S: Final = 2.0
+"""So long after a stall, a node may still read requests that came during it."""
 
 
 class Pulse:
@@ -60,6 +64,8 @@ class StallMeter:
         self.longest_s = 0.0
         self._came_at = float("-inf")
         self._recent_s = 0.0
+        self._long_s, self._long_ended_at = 0.0, float("-inf")
+        """The last long stalls that followed each other: how long they were together, and when they ended."""
 
     def timer_came(self, due_at: float, now: float) -> float:
         """Returns by how much too late. A stall that made several timers late is the first one's."""
@@ -67,7 +73,19 @@ class StallMeter:
         self._came_at = now
         self.longest_s = max(self.longest_s, late_s)
         self._recent_s = max(self._recent_s, late_s)
+        if late_s >= _LONG_S:
+            self._long_s, self._long_ended_at = self._long_before(now - late_s) + late_s, now
         return late_s
+
+    def stood_still_s(self, now: float) -> float:
+        """How long a request that is read now may have waited for the loop. 0 unless that was _LONG_S or more."""
+        since_timer_s = now - self._came_at  # After a stall, requests may be read before the next timer comes.
+        if _LONG_S <= since_timer_s < float("inf"):
+            return self._long_before(self._came_at) + since_timer_s
+        return self._long_before(now)
+
+    def _long_before(self, time: float) -> float:
+        return self._long_s if time - self._long_ended_at < _CATCHING_UP_S else 0.0
 
     def take_recent_s(self) -> float:
         """The longest stall since this was asked last."""

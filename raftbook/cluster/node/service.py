@@ -360,6 +360,11 @@ class NodeService:
             self._review_freshness()  # Who has waited until the node is ready is served at once.
         return self._freshness.stale_since
 
+    @property
+    def stood_still_s(self) -> float:
+        """See `StallMeter.stood_still_s`."""
+        return self._stalls.stood_still_s(self.clock())
+
     def _review_freshness(self) -> None:
         now, applied_index = self.clock(), self._member.raft.applied_index
         self._freshness.review(latest_confirmation(self._member, now), applied_index, now, self._wall_clock_ns())

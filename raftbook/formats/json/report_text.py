@@ -541,8 +541,9 @@ def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -
     late_s = (log_time - not_after) / 1e9
     return (
         f"{detail}{'; ' if detail else ''}"
-        f"log time was {log_time}, {late_s:.3f} s past not_after {not_after}; if nothing delayed the "
-        "command, the clock by which not_after was set is slow: set it, or send valid_for_s"
+        f"it was not executed in time: log time was {log_time}, {late_s:.3f} s past not_after {not_after}. It may "
+        "have waited for a leader, or while very many orders ended or traded; send it again if you still want it. If "
+        "nothing delayed it, the clock by which not_after was set is slow: set it, or send valid_for_s"
     )
 
 

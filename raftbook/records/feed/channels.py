@@ -303,7 +303,7 @@ class TapeChannel(NamedTuple):
 
         It comes without entries too, since its log time may seal a block.
         """
-        entries = feed.entries_after(index)
+        entries = feed.entries_after(index, with_huge=True)
         return None if entries is None else [self._update(feed, index, entries)]
 
     def messages_of_entries(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:

@@ -2,12 +2,16 @@
 
 The number of events that are remembered is limited: if there are more, the oldest entry is forgotten, and its updates
 with it. A subscriber that misses a forgotten update starts again from a snapshot.
+
+So does a subscriber that comes to a *huge* entry. Decoding and writing all its events would take several times as long
+as their execution, and a leader sends no heartbeat meanwhile. Only its tape is sent, which needs neither.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.records.feed.accounts import accounts_with_money, events_by_account
@@ -18,17 +22,33 @@ from raftbook.vocabulary.events import Event, PositionEvent, Trade
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import Instrument
 
+MOST_EVENTS_TOLD: Final = 65_536
+"""An entry with more events is huge, unless the feed keeps that many."""
+_HUGE_ENTRIES_KEPT: Final = 4
+
 
 class FeedEntry:
     """One applied entry: its events, which are decoded when needed, and the symbols that it touched."""
 
-    __slots__ = ("_by_account", "_events", "_paid", "_result", "_with_money", "index", "size", "symbols", "timestamp")
+    __slots__ = (
+        "_by_account",
+        "_events",
+        "_paid",
+        "_result",
+        "_with_money",
+        "index",
+        "is_huge",
+        "size",
+        "symbols",
+        "timestamp",
+    )
 
-    def __init__(self, result: EntryResult) -> None:
+    def __init__(self, result: EntryResult, most_events: int) -> None:
         self.index = result.log_index
         self.timestamp = result.timestamp
         self.symbols: list[SymbolFeed] = []
-        self.size = result.event_count or 1
+        self.is_huge = result.event_count > most_events
+        self.size = most_events // _HUGE_ENTRIES_KEPT if self.is_huge else result.event_count or 1
         """How many events it counts as. An entry without events takes room as well."""
         self._result = result
         self._events: tuple[Event, ...] | None = None
@@ -87,6 +107,7 @@ class Feed:
 
     def __init__(self, exchange: Exchange, index: int, *, events_kept: int) -> None:
         self._events_kept = events_kept
+        self.most_events_told = max(events_kept, MOST_EVENTS_TOLD)
         self.exchange: Exchange
         self.index: int
         self.restore(exchange, index)
@@ -133,16 +154,16 @@ class Feed:
         self.index = result.log_index
         if not result.runs:
             return
-        entry = FeedEntry(result)
+        entry = FeedEntry(result, self.most_events_told)
         log_time = entry.index, entry.timestamp
         for touched in result.touched:
             symbol_feed = self._symbols.get(touched.symbol) or SymbolFeed(None, log_time, None)
-            symbol_feed.take(touched, log_time)
+            symbol_feed.take(touched, log_time, self.most_events_told)
             self._symbols[touched.symbol] = symbol_feed
             entry.symbols.append(symbol_feed)
         self._entries.append(entry)
         self._held_events += entry.size
-        # The newest entry stays, however large it is, so that a subscriber who has all before it can go on.
+        # The newest entry stays, so that a subscriber who has all before it can go on.
         while self._held_events > self._events_kept and len(self._entries) > 1:
             self._forget_oldest()
 
@@ -187,8 +208,8 @@ class Feed:
             count += entry.size
         return count
 
-    def entries_after(self, index: int) -> list[FeedEntry] | None:
-        """The entries after `index` that led to anything; None if some of them are forgotten.
+    def entries_after(self, index: int, *, with_huge: bool = False) -> list[FeedEntry] | None:
+        """The entries after `index` that led to anything; None if some of them are forgotten, or huge.
 
         O(entries returned).
         """
@@ -198,6 +219,8 @@ class Feed:
         for entry in reversed(self._entries):
             if entry.index <= index:
                 break
+            if entry.is_huge and not with_huge:
+                return None
             found.append(entry)
         found.reverse()
         return found

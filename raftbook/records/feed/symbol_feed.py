@@ -66,17 +66,19 @@ class SymbolFeed:
     Before the first event after a snapshot, `log_time` is that of the snapshot.
     """
 
-    __slots__ = ("_last_trade", "_latest", "_updates", "log_time", "sequence")
+    __slots__ = ("_huge_until", "_last_trade", "_latest", "_updates", "log_time", "sequence")
 
     def __init__(self, latest: Touched | None, log_time: tuple[int, int], last_trade: bytes | None) -> None:
         """`latest` is the symbol as it is now, None before its first event."""
         self.sequence = 0 if latest is None else latest.last_sequence
         self.log_time = log_time
         self._latest = latest
+        self._huge_until = 0
+        """The last sequence of the latest update that is too large to be sent."""
         self._last_trade = last_trade
         self._updates: deque[FeedUpdate] = deque()
 
-    def take(self, touched: Touched, log_time: tuple[int, int]) -> None:
+    def take(self, touched: Touched, log_time: tuple[int, int], most_events: int) -> None:
         """Add the next entry. O(1). Raises SequenceGapError if it is not the next; nothing has changed then."""
         if touched.first_sequence != self.sequence + 1:
             raise SequenceGapError(
@@ -85,6 +87,8 @@ class SymbolFeed:
             )
         self._updates.append(FeedUpdate(touched, log_time, self._latest, self._last_trade))
         self._latest = touched
+        if touched.last_sequence - self.sequence > most_events:
+            self._huge_until = touched.last_sequence
         if touched.trades:
             self._last_trade = touched.trades[-1]
         self.sequence = touched.last_sequence
@@ -97,12 +101,12 @@ class SymbolFeed:
     def updates_after(self, sequence: int) -> list[FeedUpdate] | None:
         """The updates with the events after `sequence`. The first update may have earlier events too.
 
-        None if some of them are forgotten. O(updates returned).
+        None if some of them are forgotten, or huge (feed.py). O(updates returned).
         """
         found: list[FeedUpdate] = []
         if sequence >= self.sequence:
             return found
-        if not self._updates or self._updates[0].touched.first_sequence > sequence + 1:
+        if sequence < self._huge_until or not self._updates or self._updates[0].touched.first_sequence > sequence + 1:
             return None
         for held in reversed(self._updates):
             if held.touched.last_sequence <= sequence:

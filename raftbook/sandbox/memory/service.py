@@ -127,6 +127,10 @@ class MemoryService:
         if isinstance(command, _OF_THE_CLUSTER):
             raise NotEnabledError("an exchange in memory has the newest feature level and no nodes; use a cluster")
 
+    @property
+    def stood_still_s(self) -> float:
+        return 0.0
+
     def has_batch_of(self, _client: str, /) -> bool:
         return False
 

@@ -42,13 +42,18 @@ class Keys:
         The result takes the method, the target and the body. It checks their signature, and returns the key.
         """
         now = time.time_ns()
-        record = self._authenticator.check_claim(claim, now)
+        record = self._authenticator.check_claim(claim, now, self._stood_still_s)
 
         def verify(method: str, target: str, body: bytes) -> KeyRecord:
             self._authenticator.check_signature(claim, record, method=method, target=target, body=body, now=now)
             return self.current(record)  # The key may have been revoked while the body arrived.
 
         return verify
+
+    @property
+    def _stood_still_s(self) -> float:
+        """How long a request may have waited for this process to read it."""
+        return 0.0
 
     def joining(self, _caller: Caller, _token: str, /) -> JoiningCaller:
         """The caller with the rights of this join token."""
@@ -72,6 +77,10 @@ class ClusterKeys(Keys):
     def _keys(self) -> ApiKeys:
         """Looked up each time, because a snapshot may replace the object."""
         return self._service.state.exchange.api_keys
+
+    @property
+    def _stood_still_s(self) -> float:
+        return self._service.stood_still_s
 
     def _find(self, key_id: str) -> KeyRecord | None:
         return self._keys.records.get(key_id)

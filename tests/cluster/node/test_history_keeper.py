@@ -91,6 +91,16 @@ async def test_a_killed_process_is_started_again_and_misses_nothing(tmp_path, mo
             assert service.history._process is not process
 
 
+async def test_one_entry_beyond_the_limit_of_waiting_bytes_is_kept(tmp_path, monkeypatch):
+    async with market(tmp_path) as service:
+        await fills(service)
+        await until(lambda: not service.history._waiting)
+        process = service.history._process
+        monkeypatch.setattr("raftbook.cluster.node.history_keeper._MOST_WAITING_BYTES", 200)
+        await trade(service, 1, 1)
+        assert (len((await fills(service)).answers), service.history._process) == (2, process)
+
+
 @pytest.mark.parametrize("harm", ["deleted", "overwritten", "half"])
 async def test_without_its_file_the_history_says_from_where_on_it_is_complete(tmp_path, harm):
     async with market(tmp_path) as service:

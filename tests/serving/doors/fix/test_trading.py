@@ -208,7 +208,9 @@ async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late()
         node.resume()
         await check(client, [], *(f"11={name}|150=0" for name in "cdefg"))
         node.entry_takes_ns = 6 * 10**9
-        await check(client, [BUY.format("h")], "150=8|103=8")
+        (late,) = await client.ask(BUY.format("h"))
+        assert has(late, "150=8|103=8")
+        assert "submission_expired: the venue could not execute the request in time" in late
 
 
 async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_is_smaller():

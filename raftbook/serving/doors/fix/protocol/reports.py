@@ -53,6 +53,7 @@ NO_ORDER: Final = "NONE"
 LOOK_BACK: Final = 1_000
 """How many reports are searched for an OrigClOrdID that the engine does not know."""
 _LONGEST_CHAIN: Final = 16
+_NOT_IN_TIME: Final = "the venue could not execute the request in time; send a new one if you still want it"
 _NOT_CURRENT: Final = "the request does not name the current ClOrdID of the order; send it again with this OrigClOrdID"
 _NOTHING_TRADED: Final[list[Field]] = [(tags.LEAVES_QTY, 0), (tags.CUM_QTY, 0), (tags.AVG_PX, 0)]
 _REJECTED_STATE: Final = written([(tags.ORD_STATUS, REJECTED), *_NOTHING_TRADED])
@@ -310,7 +311,8 @@ def _refusal_report(
     instruments: Mapping[str, Instrument],
 ) -> Outgoing:
     """`order` is the one that a cancel or replace names, or that has the ClOrdID of a new order already."""
-    text = refusal.reason if refusal.detail is None else f"{refusal.reason}: {refusal.detail}"
+    detail = refusal.detail or (_NOT_IN_TIME if refusal.reason == Reason.SUBMISSION_EXPIRED else None)
+    text = refusal.reason if detail is None else f"{refusal.reason}: {detail}"
     end = (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, text)
     if refusal.kind == kinds.ORDER_MASS_CANCEL_REQUEST:
         return outgoing(kinds.ORDER_MASS_CANCEL_REPORT, *_mass_cancel_reject(refusal, exec_id), *end)
