@@ -111,6 +111,7 @@ nav:
           - money.md
           - schedules.md
           - contracts.md
+          - account-limits.md
           - operating/daily-work.md
           - operating/page.md
           - operating/database.md

@@ -6,7 +6,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
-from cli.display.venue import moment, schedule_words
+from cli.display.venue import limits_words, moment, schedule_words
 from raftbook.vocabulary.commands import SetLimits
 
 if TYPE_CHECKING:
@@ -141,6 +141,8 @@ def event_line(event: Json) -> str:
     if event.get("event") == "asset_added":
         total = f"all accounts together can have {_largest_total(event)}"
         return f"{place}{kind} {event['asset']} with {event['decimals']} decimals; {total}"
+    if event.get("event") == "account_limits_changed":
+        return f"{place}limits of {limits_words(event)}"
     if (words := _venue_words(event)) is not None:
         return f"{place}{kind} {event['symbol']}: {words}"
     told = {name: event.get(name) for name in _WORDS}

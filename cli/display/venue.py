@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
@@ -55,12 +55,43 @@ ACCOUNTS: Final = (
     Column("keys", lambda row: str(len(row["key_ids"])), right=True, rank=5),
     Column("shard", "shard", rare=True),
 )
+
+
+def _limit(name: str) -> Callable[[Json], str]:
+    def text(row: Json) -> str:
+        if row[name] is None:
+            return "not set"
+        return (f"{row[name]:,}" if row[name] else "no limit") + (" (own)" if name in row.get("own_limits", ()) else "")
+
+    return text
+
+
+def _figure(name: str) -> Callable[[Json], str]:
+    return lambda row: f"{row[name]:,}" if name in row else ""
+
+
+USAGE: Final = (
+    Column("account", lambda row: row["account"] or "(venue)"),
+    Column("open orders", _figure("open_orders"), right=True),
+    Column("at most", _limit("max_open_orders"), right=True),
+    Column("allowance", _limit("allowance"), right=True),
+    Column("held", _figure("allowance_held"), right=True, rank=1),
+    Column("used", _figure("allowance_used"), right=True, rank=1),
+    Column("shard", "shard", rare=True),
+)
 ATTENTION: Final = (Column("symbol", "symbol"), Column("what to do", "detail", wrapped=True))
 _STEPS: Final = (
     Column("local time", _local_time),
     Column("UTC", lambda step: moment(step["time"]), rank=1),
     Column("status", "status"),
 )
+
+
+def limits_words(limits: Json) -> str:
+    """`alice: max_open_orders 50,000, allowance unlimited`, with those of the two limits that are there."""
+    named = [name for name in ("max_open_orders", "allowance") if name in limits]
+    words = ", ".join(f"{name} {format(limits[name], ',') if limits[name] else 'unlimited'}" for name in named)
+    return f"{limits.get('account') or 'the venue'}: {words}"
 
 
 def schedule_words(schedule: Json) -> str:

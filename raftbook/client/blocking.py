@@ -403,6 +403,7 @@ class SyncClient(Blocking[RaftbookClient]):
     set_fees = blocking(RaftbookClient.set_fees)
     set_credit = blocking(RaftbookClient.set_credit)
     set_account_status = blocking(RaftbookClient.set_account_status)
+    set_account_limits = blocking(RaftbookClient.set_account_limits)
     cancel_after = blocking(RaftbookClient.cancel_after)
 
     order = blocking(RaftbookClient.order)
@@ -419,6 +420,7 @@ class SyncClient(Blocking[RaftbookClient]):
     payout = blocking(RaftbookClient.payout)
     positions = blocking(RaftbookClient.positions)
     accounts = blocking(RaftbookClient.accounts)
+    usage = blocking(RaftbookClient.usage)
     account_value = blocking(RaftbookClient.account_value)
     attention = blocking(RaftbookClient.attention)
     money = blocking(RaftbookClient.money)

@@ -77,6 +77,7 @@ if TYPE_CHECKING:
         Tickers,
         Timetable,
         Trade,
+        Usage,
     )
 
 READ_WAIT_S: Final = 5.0
@@ -499,6 +500,16 @@ class RaftbookClient:
         """Blocks an account ("blocked"), or lets it trade again ("active"). Blocking cancels all its orders."""
         return await self.submit({"op": "set_account_status", **texts(account=account, status=status)})
 
+    async def set_account_limits(
+        self, account: str | None, *, max_open_orders: int | None = None, allowance: int | None = None
+    ) -> Report:
+        """Sets the limits of an account, or with None those of the venue. A limit of 0 means no limit.
+
+        A limit that you do not name stays. If you name none, the account has the venue's limits again.
+        """
+        fields = _named(account=account, max_open_orders=max_open_orders, allowance=allowance)
+        return await self.submit({"op": "set_account_limits", **fields})
+
     async def cancel_after(self, account: str, timeout_s: int) -> Report:
         """Cancels all orders of an account after `timeout_s` seconds, unless this is repeated before. 0 stops it."""
         return await self.submit({"op": "cancel_after", **texts(account=account), "timeout_s": timeout_s})
@@ -725,6 +736,13 @@ class RaftbookClient:
     async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
         """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""
         return await self._all_pages("/v1/accounts", read)
+
+    async def usage(self, *, account: str | None = None, **read: Unpack[ReadOptions]) -> Table[Usage]:
+        """Returns the limits of accounts and how much of them is in use. `cluster()` has the limits of the venue.
+
+        A key for all accounts gets those that use something or have limits of their own.
+        """
+        return await self._all_pages("/v1/usage", read, account=account)
 
     async def account_value(self, account: str, asset: str, **read: Unpack[ReadOptions]) -> AccountValue:
         """Returns what the balances and positions of an account are worth in `asset`, at median prices."""

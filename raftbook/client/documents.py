@@ -582,6 +582,22 @@ class AccountSummary(TypedDict):
     positions: list[Position]
 
 
+class Usage(TypedDict):
+    """How much of its limits an account uses. A limit of 0 means no limit.
+
+    Its icebergs hold `allowance_held` of the `allowance`. `allowance_used` comes back within 10 seconds.
+    `own_limits` names the limits that were set for this account. The others are those of the venue.
+    """
+
+    account: str
+    open_orders: int
+    max_open_orders: int
+    allowance_held: int
+    allowance_used: int
+    allowance: int
+    own_limits: list[Literal["max_open_orders", "allowance"]]
+
+
 class AssetTotals(TypedDict):
     """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
 
@@ -682,6 +698,13 @@ class FixSummary(TypedDict):
     with_lost_reports: int
 
 
+class VenueLimits(TypedDict):
+    """The limits of each account that has none of its own. 0 means no limit. None means that it was never set."""
+
+    max_open_orders: int | None
+    allowance: int | None
+
+
 class Cluster(TypedDict):
     """The cluster as one node sees it.
 
@@ -696,6 +719,8 @@ class Cluster(TypedDict):
 
     `different_settings` has each setting that must be the same on all nodes but is not, with its value by node.
 
+    `account_limits` are those of the venue. From feature level 6 on, a None in them means an unfinished upgrade.
+
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
     `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
@@ -708,6 +733,7 @@ class Cluster(TypedDict):
     leader: str | None
     quorum: bool
     feature_level: NotRequired[int]
+    account_limits: NotRequired[VenueLimits]
     voters: NotRequired[list[str]]
     is_instance: NotRequired[bool]
     next_vote: NotRequired[str]

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from raftbook.queries import State
-from raftbook.vocabulary.records import AccountRecord, BalanceRecord
+from raftbook.vocabulary.records import AccountRecord, BalanceRecord, UsageRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS
 
 FeeRates = tuple[int, int]
@@ -50,6 +50,23 @@ def mentioned_accounts(state: State) -> list[str]:
     exchange = state.exchange
     registry = exchange.registry
     return [*registry.accounts, *registry.closed.by_account, *exchange.funds.transfers, *exchange.accounts]
+
+
+def usage_of(state: State, account: str, now: int) -> UsageRecord:
+    """The limits that apply to an account, and how much of them it uses at log time `now`."""
+    return state.exchange.usage(account, now)
+
+
+def own_limits_of(state: State, account: str) -> list[str]:
+    """The names of the limits that were set for this account."""
+    own = state.exchange.registry.limits.own.get(account)
+    return [name for name in ("max_open_orders", "allowance") if own is not None and getattr(own, name) is not None]
+
+
+def using_accounts(state: State) -> list[str]:
+    """All accounts that use some of a limit or have their own, and some idle ones. A name may come several times."""
+    registry = state.exchange.registry
+    return [*registry.accounts, *registry.limits.own, *registry.limits.used_until]
 
 
 def key_ids_by_account(state: State) -> dict[str, list[str]]:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from raftbook.engine.nodes import keys_of_voters, voters_version
 from raftbook.queries import State
-from raftbook.vocabulary.records import AssetRecord, Instrument, KeyRecord
+from raftbook.vocabulary.records import AccountLimits, AssetRecord, Instrument, KeyRecord
 
 
 class Progress(NamedTuple):
@@ -22,6 +22,10 @@ def progress_of(state: State) -> Progress:
     exchange = state.exchange
     submissions = sum(exchange.watermarks.values())
     return Progress(exchange.time, submissions, exchange.registry.last_order_id, exchange.journal.last_trade_id)
+
+
+def venue_limits_of(state: State) -> AccountLimits:
+    return state.exchange.venue_limits
 
 
 def feature_level_of(state: State) -> int:

@@ -21,11 +21,11 @@ from raftbook.errors import ConfigError
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
 from raftbook.sandbox.market.past import earliest, past
-from raftbook.sandbox.market.traders import Traders
+from raftbook.sandbox.market.traders import TRADERS, Traders
 from raftbook.sandbox.plan import Plan
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import Command, RaiseLevel
+from raftbook.vocabulary.commands import Command, RaiseLevel, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
@@ -40,6 +40,8 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     state = StateMachine()
     exchange = state.exchange
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
+    # The traders are the whole market, so they have no limits.
+    founding += [*config.founding_limits, *(SetAccountLimits(account, 0, 0) for account in TRADERS)]
     for node in config.nodes:  # So a reset keeps the list of voters.
         with closing(FileDisk(config.node_folder(node.id, folder), "os")) as disk:
             founding.append(node.to_command()._replace(signing_key=signer_of(disk, node.id).logged_key))

@@ -40,7 +40,7 @@ from raftbook.sandbox.market.markets import (
 )
 from raftbook.sandbox.options import Options
 from raftbook.trials.processes.local_cluster import are_free, free_ports
-from raftbook.vocabulary.commands import AddInstrument
+from raftbook.vocabulary.commands import AddInstrument, SetAccountLimits
 
 MOST_SYMBOLS: Final = 50
 """The past of each takes about half a second to trade."""
@@ -80,9 +80,11 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     addresses = _nodes(options)
     wanted = [*dict.fromkeys(symbol.strip().replace("/", "") for symbol in options.symbols)]
     limits, fix = LimitsConfig(), FixConfig()
+    account_limits: tuple[SetAccountLimits, ...] = ()
     if options.config is not None:
         given = _read_config(options.config)
         markets, limits, fix = Markets(given.assets, given.instruments, given.deposits), given.limits, given.fix
+        account_limits = given.account_limits
     if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
         limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
     if options.exchange_info is not None:
@@ -114,6 +116,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         assets=assets,
         instruments=tuple(instruments),
         deposits=() if markets is None else markets.deposits,
+        account_limits=account_limits,
         limits=limits,
         binance=BinanceConfig(enabled=True, strict=True, exchange_info=rules.to_text()),
         fix=replace(fix, enabled=True),

@@ -293,6 +293,22 @@ async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, node
         assert refused(await alice.ask("POST", path, **terms | changes)) == (400, -1013, f"Filter failure: {rule}")
 
 
+async def test_each_limit_of_an_account_has_an_error_of_binance(alice, bob, node):
+    await node.post("/v1/commands", json=[{"op": "set_account_limits", "max_open_orders": 2, "allowance": 2}])
+    terms = {"symbol": "SPOT", "side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": 4, "price": "10"}
+    tips = await bob.ask("POST", "order", **terms, icebergQty=1)
+    assert refused(tips) == (400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
+    await bob.place("SELL", 3, "900", icebergQty=1)
+    await bob.place("SELL", 1, "901")
+    assert refused(await bob.ask("POST", "order", **terms)) == (400, -1013, "Filter failure: MAX_NUM_ORDERS")
+
+    for _ in range(300):  # Alice cannot pay for them. Each search looks at an order or two, and 100 looks use 1.
+        search = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=4)
+        if search.status_code == 429:
+            break
+    assert (refused(search)[:2], search.headers["Retry-After"]) == ((429, -1015), "1")
+
+
 async def test_a_closed_market_takes_nothing(alice, node):
     for status in ("halted", "auction", "closed"):
         await node.patch("/v1/instruments/SPOT", json={"status": status})

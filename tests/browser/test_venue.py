@@ -316,3 +316,32 @@ async def test_no_is_a_sell_and_prices_may_be_zero_or_negative(venue: str, page:
     enter(venue, {"op": "set_schedule", "symbol": "POWER", "phases": phases, "end_time": time.time_ns() + 10**15})
     await expect(page.locator("#ticket-warning")).to_have_text("You can still cancel your orders.")
     await expect(page.locator("#about-step")).to_have_text("Ends in 11 d 13 h")
+
+
+async def test_the_limits_of_the_venue_and_of_an_account(venue: str, page: Page):
+    enter(venue, deposit("quoter", "10", "limits"))
+    await open_with_key(page, f"{venue}/admin#accounts", "operator")
+    of_venue, of_account = page.get_by_label("Limits of each account").first, page.get_by_label("Limits", exact=True)
+    await expect(of_venue).to_contain_text("Open orders10,000Allowance10,000")
+    await press(of_venue, "Change limits")
+    await send(page, "Save", allowance="20000")
+    await expect(of_venue).to_contain_text("Open orders10,000Allowance20,000")
+
+    await page.get_by_role("link", name="quoter").click()
+    await press(of_account, "Change limits")
+    form = await fill(page)
+    await press(form, "Save")
+    await expect(form).to_contain_text("Enter at least one limit.")
+    await send(page, "Save", max_open_orders="0")
+    await expect(of_account).to_contain_text("Open orders0, no limit (its own)Allowance0 of 20,000")
+    await press(of_account, "Use the venue's")
+    await expect(of_account).to_contain_text("Open orders0 of 10,000Allowance0 of 20,000")
+
+
+async def test_a_refusal_for_a_limit_says_which_one(venue: str, page: Page):
+    await page.goto(f"{venue}/assets/vendor/inter.LICENSE.txt")
+    words = await page.evaluate("""async () => {
+        const { inWords } = await import("/assets/basics/reasons.js");
+        return [inWords("too_many_open_orders", "too many tips"), inWords("too_many_matches", "wait a second")];
+    }""")
+    assert words == ["Too many tips.", "Wait a second."]

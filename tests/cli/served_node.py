@@ -20,11 +20,11 @@ from tests.support.server import free_listener, serve, url_of
 
 
 @contextmanager
-def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin=None, prepare=None):
+def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin=None, prepare=None, limits=()):
     """Yields the URL of a node that has ACME, and has executed `commands`.
 
     Later commands are executed `entry_takes_s` of log time after they came in. With an `admin` key, it requires keys.
-    `prepare` gets the node before others do.
+    `prepare` gets the node before others do. `limits` are the `account_limits` of its configuration.
     """
     ready, done = threading.Event(), threading.Event()
     urls = []
@@ -32,7 +32,7 @@ def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin
     async def run():
         listener = free_listener()
         config = make_config(url_of(listener).removeprefix("http://"))
-        config = replace(config, security=SecurityConfig(require_keys=admin is not None))
+        config = replace(config, security=SecurityConfig(require_keys=admin is not None), account_limits=limits)
         service = MemoryNode(config, is_upgraded=is_upgraded)
         if admin is not None:
             await service.submit([creation_of(admin, "*")], wait_s=1)

@@ -52,6 +52,7 @@ AT_A_NODE = {
     "positions": (),
     "money": (),
     "account show": ("carol",),
+    "account limits": ("carol",),
     "account credit": ("carol", "USD", "500"),
     "account block": ("carol",),
     "account unblock": ("carol",),

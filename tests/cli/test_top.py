@@ -214,7 +214,7 @@ class TestTheCommand:
         assert result.exit_code == 0, result.stderr
         snapshot = json.loads(result.stdout)
         assert (snapshot["markets"][0]["symbol"], snapshot["markets"][0]["best_bid"]) == ("ACME", ["100.25", "5"])
-        assert snapshot["totals"] == {"orders": 1, "trades": 0, "submissions": 4}
+        assert snapshot["totals"] == {"orders": 1, "trades": 0, "submissions": 5}
         assert set(snapshot["per_s"]) == {"orders", "trades", "submissions"}
 
     def test_without_a_node_it_ends_as_any_other_command_does(self):

@@ -93,6 +93,14 @@ def test_a_sandbox_with_many_assets_gets_its_beginning(plan, tmp_path, monkeypat
         assert all(book.last_price for book in folder.state.exchange.books.values())
 
 
+def test_only_the_traders_of_a_sandbox_have_no_limits(plan, tmp_path, monkeypatch):
+    monkeypatch.setattr(past, "_CANDLES", ((60, 1),))
+    write_beginning(plan(), tmp_path / "first")
+    with closing(StorageFolder.open(tmp_path / "first" / "n1", "sandbox", "n1", "os")) as folder:
+        usages = [folder.state.exchange.usage(account) for account in (*traders.TRADERS, "bot")]
+    assert [(usage.max_open_orders, usage.allowance) for usage in usages] == [(0, 0), (0, 0), (0, 10_000)]
+
+
 def test_the_price_of_a_dollar_moves_no_other_price_in_dollars():
     pairs = {"SHIBUSDT": Pair("SHIB", "USDT", 1e-8), "USDTTRY": Pair("USDT", "TRY", 0.01)}
     prices = Prices(pairs, values_of(pairs, {}), 1)

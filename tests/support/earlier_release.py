@@ -16,6 +16,8 @@ WITHOUT_LEVELS: Final = "114f8246cb38b861d1b6f3e1d56bad0f45f20040"
 """Release 0.1.0, the last one without feature levels and a history. It speaks version 4 of the peer protocol."""
 WITH_LEVEL_3: Final = "ec4beca6f3872f7b45baf2b5277d62e45a6c637c"
 """It speaks version 7 of the peer protocol, and has a history."""
+WITH_LEVEL_5: Final = "bd89c4095b8bab8e750e7e109fbbcf219d13ab63"
+"""Release 0.4.0, which calls itself 0.3.0. It spreads a cascade of stops over several entries."""
 
 
 class EarlierRelease(NamedTuple):

@@ -74,6 +74,15 @@ class Clients:
         """Sends a command once. The same command again is another attempt of the same record."""
         return (await self._own.send(node_id, [self.record_of(command)], wait_s))[0]
 
+    async def enter_all(self, node_id: str, commands: list[Document], *, then: Document | None = None) -> list[Report]:
+        """Sends new commands in one batch, and returns their reports. `then` is an operator's command at its end."""
+        records = self.ledger.add(command_from_json(dumps(command)) for command in commands)
+        attempts = [self.ledger.attempt(record, node_id) for record in records]
+        reports = await self.at(node_id).submit_many(commands + ([then] if then else []), wait_s=PATIENT_WAIT_S)
+        for attempt, report in zip(attempts, reports, strict=False):
+            self.ledger.reported(attempt, report)
+        return reports
+
     async def post_order(self, node_id: str, order: Document, **parameters: str) -> httpx.Response:
         """POST /v1/orders, for what its status codes say; also written down as an attempt."""
         attempt = self.ledger.attempt(self.record_of(order), node_id)

@@ -7,7 +7,7 @@ import json
 import httpx
 from msgspec.structs import replace
 
-from raftbook.vocabulary.commands import SetSchedule
+from raftbook.vocabulary.commands import SetAccountLimits, SetSchedule
 from tests.system.clients import new_order
 from tests.system.system_cluster import DEADLINE_S
 
@@ -71,10 +71,13 @@ async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_appl
 
     def told(_):
         lines = [json.loads(line) for line in cluster.log_path("n1").read_text().split("\n")[:-1]]
-        return [line for line in lines if "differ from the configuration" in line["event"]] or None
+        found = [line for line in lines if "differ from the configuration" in line["event"]]
+        return found if len(found) > 1 else None
 
     instruments, schedules = (acme, acme._replace(symbol="NEW")), (schedule._replace(volatility_auction_s=30),)
     cluster.config = replace(cluster.config, instruments=instruments, schedules=schedules)
+    cluster.config = replace(cluster.config, account_limits=(SetAccountLimits(allowance=5),))
     await cluster.start_and_elect()
-    (line,) = await cluster.wait_until(told, deadline_s=DEADLINE_S, awaited="the line about the configuration")
+    line, of_limits = await cluster.wait_until(told, deadline_s=DEADLINE_S, awaited="the lines about the configuration")
     assert (line["level"], line["instruments"], line["schedules"]) == ("info", ["NEW"], ["ACME"])
+    assert of_limits["limits_of"] == ["the venue"]

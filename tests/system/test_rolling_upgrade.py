@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+from collections import Counter
 from itertools import pairwise
 
 import pytest
@@ -11,10 +12,12 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.commands import RaiseLevel
+from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, OrderStatus
 from tests.support.documented_commands import reader, steps_of
-from tests.support.earlier_release import WITH_LEVEL_3, WITHOUT_LEVELS, install_earlier_release
-from tests.system.clients import Clients, wait_for
+from tests.support.earlier_release import WITH_LEVEL_3, WITH_LEVEL_5, WITHOUT_LEVELS, install_earlier_release
+from tests.support.sample_orders import ACME
+from tests.system.clients import Clients, new_order, wait_for
 from tests.system.pasts import assert_equal, pasts
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
@@ -22,14 +25,15 @@ from tests.system.system_cluster import DEADLINE_S, SystemCluster
 PAGE = PROJECT_FOLDER / "docs" / "operating" / "rolling-upgrade.md"
 LIMITS = LimitsConfig(snapshot_entries=30)
 """A node starts from a snapshot, so its history lacks what a release without a history has applied."""
+STOPS = 5_000
 REFUSAL = "a newer release has converted this file"
 
 
 class UpgradedCluster(SystemCluster):
     """Its nodes run the earlier release, until they are `upgraded`."""
 
-    def __init__(self, folder, release, ports):
-        super().__init__(folder, limits=LIMITS, ports=ports)
+    def __init__(self, folder, release, ports, limits=LIMITS):
+        super().__init__(folder, limits=limits, ports=ports)
         self.release = release
         self.upgraded = set()
 
@@ -135,3 +139,56 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
         cluster.upgraded.add("n3")
         cluster.start("n3")
         await cluster.wait_for_rest()
+
+
+async def build_crash(clients, node_id):
+    """In CRASH, a sale at 100 triggers all stops, which sell at 99. Icebergs hold over half of an allowance."""
+    await clients.at(node_id).add_instrument({**ACME, "symbol": "CRASH"})
+    stop = {"order_type": "stop_limit", "stop_price": "100"}
+    orders = [new_order("buyer", "top", "buy", "100"), new_order("buyer", "deep", "buy", "99", str(STOPS))]
+    orders += [new_order("hider", f"i{n}", "sell", "200", "100", display_quantity="1") for n in range(60)]
+    orders += [new_order("holder", f"s{n}", "sell", "90", **stop) for n in range(STOPS)]
+    for first in range(0, len(orders), 500):
+        reports = await clients.enter_all(node_id, [{**one, "symbol": "CRASH"} for one in orders[first : first + 500]])
+        assert {report["status"] for report in reports} == {"accepted"}
+
+
+async def test_the_level_is_raised_in_the_middle_of_a_cascade_of_stops(tmp_path):
+    release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_LEVEL_5)
+    status, upgrade = steps_of(PAGE)
+    with (
+        reader(tmp_path / "reader") as reading,
+        UpgradedCluster(tmp_path / "nodes", release, reading.ports, LimitsConfig()) as cluster,
+    ):
+        leader = await cluster.start_and_elect()
+        async with Clients(cluster, commands_per_s=25) as clients:
+            async with clients.trading():
+                await build_crash(clients, leader)
+                for node_id in (*cluster.others(leader), leader):
+                    nodes = (await clients.at(leader).cluster())["nodes"]
+                    assert {node["id"] for node in nodes if node["newest_level"] != 5} == cluster.upgraded
+                    cluster.upgraded.add(node_id)
+                    await cluster.restart(node_id)
+                    await clients.progress()
+
+                # The entry is cut after the sale, so the level rises in the next one.
+                sale = new_order("seller", "sale", "sell", "100", symbol="CRASH")
+                reports = await clients.enter_all(leader, [sale], then={"op": "raise_level", "level": NEWEST_LEVEL})
+                assert [report["status"] for report in reports] == ["accepted", "accepted"]
+                await clients.progress()
+                await asyncio.to_thread(reading.follow, status._replace(shown=('"allowance":null',)))
+                await asyncio.to_thread(reading.follow, upgrade)
+                await clients.progress()
+            assert_equal(await pasts(cluster))
+            (log, *_) = await check_against_logs(cluster, clients)
+
+    exchange = log.state.exchange
+    raised = next(
+        one.execution for one in log.executed if isinstance(one.command, RaiseLevel) and one.command.level > 5
+    )
+    left_over = sum(event.kind is EventKind.ORDER_TRIGGERED for event in raised.events)
+    print(f"{len(clients.records):,} commands, all answered; {left_over:,} of {STOPS:,} stops ran when the level rose")
+    assert 0 < left_over < STOPS
+    stops = Counter(order.status for order in exchange.orders(open_only=False) if order.account == "holder")
+    assert stops == {OrderStatus.FILLED: STOPS}
+    assert [exchange.usage(account).allowance for account in ("hider", "holder")] == [4 * 60 * 99, 10_000]

@@ -13,23 +13,29 @@ from cli.commands.operating import consequences
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
-from cli.common.submission import submits
+from cli.common.submission import submit_and_report, submits
 from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import print_json, print_result, wants_table
 from cli.display.render import account_table
 from cli.display.tables import Column, FittingTable, Json, utc_time
-from cli.display.venue import ACCOUNTS
+from cli.display.venue import ACCOUNTS, USAGE
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
-from raftbook.vocabulary.commands import CreateKey, SetAccountStatus, SetCredit
-from raftbook.vocabulary.types import KEY_ID_PATTERN, AccountStatus, Reason, Role
+from raftbook.vocabulary.commands import CreateKey, SetAccountLimits, SetAccountStatus, SetCredit
+from raftbook.vocabulary.types import ALL_ACCOUNTS, KEY_ID_PATTERN, AccountStatus, Reason, Role
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
-app = typer.Typer(help="List accounts, manage their API keys, block them, and give them credit.", no_args_is_help=True)
+app = typer.Typer(
+    help="List accounts, manage their API keys, block them, and set their credit and limits.", no_args_is_help=True
+)
 
 KEY_ID_BYTES: Final = 8
 SECRET_BYTES: Final = 32
+FOR_ALL_ACCOUNTS: Final = (
+    "warning: limits apply to each account, and this key can trade for any number of them. So it can stall the venue "
+    "for seconds; guard it like an admin key, or name its accounts with --accounts"
+)
 
 
 @app.command()
@@ -73,6 +79,8 @@ def create(
         document["founding_table"] = "\n".join(table)
     else:
         document |= talk(access, lambda client: _create(client, command))
+    if command.role is Role.TRADE and ALL_ACCOUNTS in command.accounts:
+        tell(FOR_ALL_ACCOUNTS)
     if not wants_table(output):
         print_json(document)
         return
@@ -230,6 +238,52 @@ def show(
     found = talk(access, lambda client: client.account(account, **read._asdict()))
     print_result(found, output, account_table)
     tell_warning(found)
+
+
+@app.command()
+@options.grouped
+def limits(
+    *,
+    account: str | None = typer.Argument(None, metavar="[ACCOUNT]", help="Only this account, such as alice."),
+    venue: bool = options.flag("--venue", "Set the limits of every account that has none of its own."),
+    max_open_orders: int | None = options.number(
+        "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0
+    ),
+    allowance: int | None = options.number(
+        "--allowance", "Set the allowance for the tips of icebergs and for searches; 0 for no limit.", least=0
+    ),
+    reset: bool = options.flag("--reset", "Give the account the limits of the venue again."),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows the limits of accounts and how much of them is in use, or sets them. Open orders stay as they are."""
+    named = {"max_open_orders": max_open_orders, "allowance": allowance}
+    changes = {name: value for name, value in named.items() if value is not None}
+    if venue and account is not None:
+        raise WrongUsageError("give either an account or --venue")
+    if reset and (changes or account is None):
+        raise WrongUsageError("--reset needs an account and no limit, as in `raftbook account limits alice --reset`")
+    if changes and account is None and not venue:
+        raise WrongUsageError("say whose limits to set: name an account, or add --venue")
+    if changes or reset:
+        fields = changes if account is None else {"account": account, **changes}
+        submit_and_report(SetAccountLimits, fields, access=access, output=output)
+        return
+
+    async def look(client: RaftbookClient) -> list[Json]:
+        accounts: list[Json] = [] if venue else list(await client.usage(account=account, **read._asdict()))
+        return accounts if account is not None else [*_venue_rows(await client.cluster()), *accounts]
+
+    print_result(talk(access, look), output, lambda rows: FittingTable("limits of accounts", USAGE, rows))
+
+
+def _venue_rows(cluster: Json) -> list[Json]:
+    """The limits of the venue, or behind a gateway those of each shard."""
+    if "shards" in cluster:
+        reached = [one for one in cluster["shards"] if one["cluster"]]
+        return [{**row, "shard": one["shard"]} for one in reached for row in _venue_rows(one["cluster"])]
+    return [{"account": None, **cluster.get("account_limits", {"max_open_orders": None, "allowance": None})}]
 
 
 submits(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from cli.commands.operating import consequences
+from cli.commands.operating import consequences, upgrade
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
@@ -18,7 +18,7 @@ from cli.common.notes import collect, print_note
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import clusters_view, history_text
-from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ WRONG_CLOCK_S: Final = 1.0
 VOTE_WAIT_S: Final = 5.0
 LOOK_AGAIN_S: Final = 0.2
 HISTORY_WAIT_S: Final = 1.0
+RUN_AGAIN: Final = "the feature level is raised, but the upgrade is not finished; run `raftbook cluster upgrade` again"
 HAVE_MOVED: Final = (
     "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
 )
@@ -135,6 +136,11 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
             f"all nodes know feature level {newest}, but the cluster has level {level}; when no node will go back to "
             "an older release, raise it with `raftbook cluster upgrade`"
         )
+    elif upgrade.is_unfinished(cluster):
+        sentences.append(
+            f"the upgrade to feature level {level} is not finished: the limits of accounts were never set, so one "
+            "account can stall the venue; run `raftbook cluster upgrade`"
+        )
     return sentences
 
 
@@ -154,22 +160,40 @@ def _why_no_leader(cluster: Json) -> str:
     )
 
 
-@cluster_app.command()
+@cluster_app.command("upgrade")
 @options.grouped
-def upgrade(*, yes: Yes = False, access: Access, output: options.Output = None) -> None:
-    """Raises the feature level, when all nodes run a new release. Afterwards no node can go back to the old one."""
+def upgrade_(*, yes: Yes = False, access: Access, output: options.Output = None) -> None:
+    """Raises the feature level, when all nodes run a new release. Afterwards no node can go back to the old one.
 
-    async def raise_level(client: RaftbookClient) -> Json:
-        cluster: Json = dict(await client.cluster())
-        if "shards" in cluster:
-            raise WrongUsageError("a gateway has no feature level; run this at a node of each shard")
-        if "feature_level" not in cluster:
-            raise WrongUsageError("the node at --url runs a release without feature levels; install the new one first")
-        return await _submit(client, {"op": "raise_level", "level": consequences.level_after_upgrade(cluster)})
+    It then sets the limits of accounts, if they were never set. An account that is near a limit gets room of its own.
+    If it is interrupted, run it again.
+    """
 
-    ask_first(consequences.of_upgrade, access, yes=yes)
-    report = talk(access, raise_level)
+    async def run(client: RaftbookClient) -> Json:
+        level = upgrade.level_after_upgrade(before := await upgrade.read_cluster(client))
+        report = await _submit(client, {"op": "raise_level", "level": level})
+        if report["status"] == "accepted" and "account_limits" in before:
+            await _set_limits(client, report["log_index"])
+        return report
+
+    ask_first(upgrade.consequence, access, yes=yes)
+    report = talk(access, run)
     _show_change(report, output, lambda _: f"The cluster has feature level {report['events'][0]['level']}.")
+
+
+async def _set_limits(client: RaftbookClient, raised_at: int) -> None:
+    """One after the other, so that the venue gets its limits only when every account has its own."""
+    try:
+        cluster = await upgrade.read_cluster(client, at_least=raised_at)
+        for change in await upgrade.changes_of(client, cluster, at_least=raised_at):
+            report = await _submit(client, change.command)
+            if report["status"] != "accepted":
+                tell(f"could not set the limits of {change}: {report.get('detail', report.get('reason'))}; {RUN_AGAIN}")
+                raise typer.Exit(ExitCode.FAILED)
+            tell(f"set the limits of {change}")
+    except RaftbookError:
+        tell(RUN_AGAIN)
+        raise
 
 
 @cluster_app.command()

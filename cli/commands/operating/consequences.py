@@ -139,21 +139,6 @@ def _losses_of(sessions: Iterable[Json]) -> list[str]:
 # ---------------------------------------------------------------- the cluster
 
 
-def level_after_upgrade(cluster: Json) -> int:
-    """The newest level that any node knows. If another node does not know it, the refusal names that node."""
-    return max(node.get("newest_level") or 1 for node in cluster["nodes"])
-
-
-async def of_upgrade(client: RaftbookClient) -> str | None:
-    cluster: Json = await client.cluster()
-    if "feature_level" not in cluster or (old := cluster["feature_level"]) >= (new := level_after_upgrade(cluster)):
-        return None
-    return (
-        f"This raises the feature level from {old} to {new}. Its rules apply to all orders from then on, and no node "
-        f"can go back to an older release. {_FINAL}"
-    )
-
-
 async def _member(node_id: str, client: RaftbookClient) -> Json | None:
     return next((node for node in (await client.cluster())["nodes"] if node["id"] == node_id), None)
 

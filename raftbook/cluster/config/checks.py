@@ -24,7 +24,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.security.certificates import HOST_NAME_PATTERN
-from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run
+from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
@@ -175,6 +175,18 @@ def _checked_address(text: str, security: SecurityConfig, where: str) -> Address
     return Address(str(ip) if ip is not None else address.host.lower(), address.port)
 
 
+def check_account_limits(tables: Sequence[tuple[Command, Table]]) -> None:
+    seen: set[str | None] = set()
+    for command, table in tables:
+        assert isinstance(command, SetAccountLimits)
+        if command.account in seen:
+            whose = "the venue (without `account`)" if command.account is None else f"account {command.account}"
+            raise ConfigError(f"{table.file}: {table.header} is the second table for {whose}; make one of them")
+        if command.max_open_orders is None and command.allowance is None:
+            raise ConfigError(f"{table.file}: {table.header} sets no limit; add max_open_orders or allowance")
+        seen.add(command.account)
+
+
 def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
     """Executes the founding commands in an exchange of its own, and reports what it refuses."""
     commands = tuple(command for command, _ in founding)
@@ -212,6 +224,19 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
         ],
     }
     return {name: symbols for name, symbols in found.items() if symbols}
+
+
+def limits_other_than_configured(config: Config, exchange: Exchange) -> list[str]:
+    """Whose `[[account_limits]]` differ from the limits that the exchange has. An unfinished upgrade has none yet."""
+    venue = exchange.venue_limits
+    if venue.max_open_orders is None or venue.allowance is None:
+        return []
+    differing = []
+    for one in config.account_limits:
+        found = venue if one.account is None else exchange.usage(one.account)
+        if one.max_open_orders not in (None, found.max_open_orders) or one.allowance not in (None, found.allowance):
+            differing.append(one.account or "the venue")
+    return differing
 
 
 def check_founding_admin(config: Config, node_id: str) -> None:

@@ -29,8 +29,10 @@ from raftbook.vocabulary.commands import (
     Command,
     CreateKey,
     Deposit,
+    SetAccountLimits,
     SetSchedule,
 )
+from raftbook.vocabulary.types import DEFAULT_ALLOWANCE, DEFAULT_MAX_OPEN_ORDERS
 
 ORIGIN_PATTERN: Final = (
     r"^(?!http://[^/]*:80\Z|https://[^/]*:443\Z)https?://([a-z0-9.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?\Z"
@@ -351,6 +353,13 @@ class Config(Struct, frozen=True, kw_only=True):
     `raftbook account create NAME --role admin --offline` creates a key and prints this table for it. The table holds
     only the public half of the key. `accounts = ["*"]` means all accounts.
     """
+    account_limits: tuple[SetAccountLimits, ...] = ()
+    """The [limits of accounts](../account-limits.md) in a new cluster. To change them, use `raftbook account limits`.
+
+    The table without `account` is for the venue. There, `allowance` is DEFAULT_ALLOWANCE by default. `max_open_orders`
+    is DEFAULT_MAX_OPEN_ORDERS with `require_keys`, and otherwise 0. `raftbook cluster upgrade` takes the limits that
+    were never set from the node that it asks.
+    """
     limits: LimitsConfig = LimitsConfig()
     history: HistoryConfig = HistoryConfig()
     ranking: RankingConfig = RankingConfig()
@@ -381,6 +390,16 @@ class Config(Struct, frozen=True, kw_only=True):
         """The schedules get the offsets of their time zones from `now_ns` on."""
         schedules = [with_offsets(one, now_ns) for one in self.schedules]
         return (*self.assets, *self.instruments, *schedules, *self.deposits, *self.keys)
+
+    @property
+    def founding_limits(self) -> tuple[SetAccountLimits, ...]:
+        """The limits of single accounts, and then those of the venue, with their defaults."""
+        venue = next((one for one in self.account_limits if one.account is None), SetAccountLimits())
+        if venue.max_open_orders is None:
+            venue = venue._replace(max_open_orders=DEFAULT_MAX_OPEN_ORDERS if self.security.require_keys else 0)
+        if venue.allowance is None:
+            venue = venue._replace(allowance=DEFAULT_ALLOWANCE)
+        return (*(one for one in self.account_limits if one.account is not None), venue)
 
     @property
     def key_requests_per_s(self) -> int:

@@ -25,6 +25,7 @@ from msgspec import Struct
 
 from raftbook.cluster.config.checks import (
     PATH_KEYS,
+    check_account_limits,
     check_binance,
     check_founding,
     check_limits,
@@ -42,9 +43,15 @@ from raftbook.vocabulary.commands import Command, SetSchedule
 MAX_FILE_BYTES: Final = 1 << 20
 
 _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
-_OPS: Final = {"assets": "add_asset", "instruments": "add_instrument", "deposits": "deposit", "keys": "create_key"}
+_OPS: Final = {
+    "assets": "add_asset",
+    "instruments": "add_instrument",
+    "deposits": "deposit",
+    "keys": "create_key",
+    "account_limits": "set_account_limits",
+}
 """Lists of tables that become commands: the `op` of each in JSON, which has the same fields."""
-FOUNDING: Final = ("assets", "instruments", "schedules", "deposits", "keys")
+FOUNDING: Final = ("assets", "instruments", "schedules", "deposits", "keys", "account_limits")
 """The lists of tables that only a new cluster uses."""
 
 _LISTS: Final = ("nodes", *FOUNDING)
@@ -89,6 +96,7 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     check_binance(*single["binance"])
     check_security(security, security_table, len(nodes))
     check_nodes(nodes, security, file)
+    check_account_limits(founding["account_limits"])
     check_founding([*chain.from_iterable(founding.values())])
     values: dict[str, Any] = {name: value for name, (value, _) in single.items()}
     values["nodes"] = tuple(node for node, _ in nodes)

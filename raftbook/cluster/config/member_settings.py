@@ -48,6 +48,7 @@ def member_settings(config: Config) -> MemberSettings:
         sequencer=SequencerLimits(limits.max_in_flight_entries, limits.max_entry_bytes, MAX_ENTRY_COMMANDS),
         founders=tuple(encode_command(node.to_command()) for node in config.founders),
         founding_commands=tuple(map(encode_command, config.founding_commands)),
+        founding_limits=tuple(map(encode_command, config.founding_limits)),
         snapshot_entries=limits.snapshot_entries,
         snapshot_log_bytes=SNAPSHOT_LOG_BYTES + RETAIN_LOG_BYTES,
         retain_entries=limits.log_retain_entries,

@@ -141,7 +141,7 @@ class Proposer:
         settings, newest = self._settings, self._settings.release.feature_level
         commands = settings.founding_commands
         if settings.founders and why_not(newest, self._releases, self._releases) is None:
-            commands = (encode_command(RaiseLevel(newest)), *settings.founders, *commands)
+            commands = (encode_command(RaiseLevel(newest)), *settings.founders, *commands, *settings.founding_limits)
         if commands:
             self._founding_index = self._propose_configuration(commands)
 

@@ -21,6 +21,9 @@ class MemberSettings(NamedTuple):
     one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
     There, as in clusters from before there were levels, the leader enters the nodes when the level has been raised.
 
+    `founding_limits` set the limits of accounts. They come last, and only in a cluster that begins at the newest level.
+    In any other, `raftbook cluster upgrade` sets them.
+
     A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
     commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
     `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
@@ -36,6 +39,7 @@ class MemberSettings(NamedTuple):
     sequencer: SequencerLimits = SequencerLimits()
     founding_commands: tuple[bytes, ...] = ()
     founders: tuple[bytes, ...] = ()
+    founding_limits: tuple[bytes, ...] = ()
     snapshot_entries: int = 20_000
     snapshot_log_bytes: int = 160 * 1024 * 1024
     retain_entries: int = 10_000

@@ -20,6 +20,7 @@ from raftbook.vocabulary.commands import (
     CreateKey,
     NewList,
     NewOrder,
+    SetAccountLimits,
     Uncross,
 )
 from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
@@ -210,7 +211,7 @@ def _complete_change(values: list[Any]) -> None:
 
 def _complete(command: type[Command], values: list[Any]) -> None:
     """Fills in defaults of the other commands."""
-    if command._fields[0] == "account" and values[0] is None:
+    if command._fields[0] == "account" and values[0] is None and command is not SetAccountLimits:
         values[0] = DEFAULT_ACCOUNT
     if command is AddInstrument:
         for place in (3, 4):  # tick_size and lot_size are the smallest step.

@@ -24,7 +24,15 @@ from raftbook.records.feed import Feed
 from raftbook.sandbox.memory.history import MemoryHistory
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode, SessionStep
+from raftbook.vocabulary.commands import (
+    AddNode,
+    Command,
+    PromoteNode,
+    RaiseLevel,
+    RemoveNode,
+    SessionStep,
+    SetAccountLimits,
+)
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -67,7 +75,8 @@ class MemoryService:
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
         """Called when commands of the user have been executed. The maker refills the book then."""
-        founding = config.founding_commands_at(start_ns)
+        # Time may stand still here, and then a used allowance would never come back.
+        founding = (*config.founding_commands_at(start_ns), SetAccountLimits(max_open_orders=0, allowance=0))
         key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
         self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
         self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)

@@ -28,6 +28,7 @@ from raftbook.vocabulary.commands import (
     CancelOrder,
     Command,
     Deposit,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -44,7 +45,7 @@ MOST_SUGGESTIONS: Final = 3
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 _FUNDING: Final = (Deposit, SetCredit, Transfer)
-_ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, CancelAfter, CancelAll, SetFees)
+_ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))

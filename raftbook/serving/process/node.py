@@ -17,7 +17,7 @@ from structlog import get_logger
 
 from raftbook.basics.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.basics.listening import ListenAddress
-from raftbook.cluster.config.checks import check_founding_admin, other_than_configured
+from raftbook.cluster.config.checks import check_founding_admin, limits_other_than_configured, other_than_configured
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.shared_settings import shared_settings
 from raftbook.cluster.maintenance.joining import authority_of
@@ -220,6 +220,12 @@ async def _log_differences(service: NodeService) -> None:
             "the cluster keeps its instruments and schedules, which differ from the configuration",
             **symbols,
             fix="only a new cluster takes them from the file; to change them, use `raftbook instrument`",
+        )
+    if differing := limits_other_than_configured(service.config, service.state.exchange):
+        _log.info(
+            "the cluster keeps its limits of accounts, which differ from the configuration",
+            limits_of=differing,
+            fix="only a new cluster takes them from the file; to change them, use `raftbook account limits`",
         )
 
 

@@ -33,6 +33,7 @@ from raftbook.vocabulary.commands import (
     RaiseLevel,
     RemoveNode,
     SessionRequest,
+    SetAccountLimits,
     Tick,
 )
 from raftbook.vocabulary.events import SessionRejection
@@ -40,7 +41,7 @@ from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NO_ORIGIN, SessionType
 
 EXAMPLES_SHOWN: Final = 3
-OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode)
+OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode, SetAccountLimits)
 """The commands of a log that no trader sends."""
 _Name = tuple[str, str, int | None]
 """The account, the client order id and the generation of an order. It is entered at most once."""

@@ -272,3 +272,11 @@ def test_a_settlement_pays_all_holders_before_it_returns():
         exchange.submit({"op": "settle", "symbol": "RAIN", "price": "0"})
         (last,) = exchange.settlements(limit=1)
         assert (last["account"], last["amount"], last["profit"]) == (f"h{holders - 1}", "1.00", "0.50")
+
+
+def test_accounts_have_no_limits_since_time_may_stand_still():
+    with raftbook.in_memory("local-3") as exchange:
+        assert exchange.cluster()["account_limits"] == {"max_open_orders": 0, "allowance": 0}
+        reports = [exchange.buy("ACME", 100, price=10, display_quantity=1, account="alice") for _ in range(102)]
+        assert {report["status"] for report in reports} == {"accepted"}
+        assert exchange.usage(account="alice")[0]["allowance_held"] > 10_000

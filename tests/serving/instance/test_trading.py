@@ -147,3 +147,9 @@ async def test_the_trades_that_a_long_report_omits_are_read_at_the_instance(venu
     path, _, query = report["omitted"]["trades"].partition("?")
     assert len(report["events"]) == KEPT
     assert len((await alice.client.get(path, dict(parse_qsl(query)))).document) == ORDERS
+
+
+async def test_its_owner_reads_what_its_account_uses(venue):
+    venue.enter("alice buy 9 ACME @ 99 display=3 id=a", "bob buy 1 ACME @ 99 id=b")
+    instance = await venue.instance("alice", ALICE)
+    assert [(row["account"], row["allowance_held"]) for row in await instance.client.usage()] == [("alice", 2)]

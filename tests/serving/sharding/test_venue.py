@@ -39,3 +39,12 @@ async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypat
     value = "/v1/accounts/alice/value?asset=USD"
     assert (await market.http.get(f"{value}&shard=south")).json()["positions"] == {"SNOW": "7.00"}
     assert (await market.http.get(value)).json()["field"] == "shard"
+
+
+async def test_limits_are_set_in_all_shards_and_each_counts_by_itself(market):
+    async with RaftbookClient("http://localhost", transport=market.gateway) as gateway:
+        assert (await gateway.set_account_limits("alice", max_open_orders=1))["status"] == "accepted"
+        reports = [await gateway.buy(symbol, 1, price=10, account="alice") for symbol in ("ACME", "AJAX", "BETA")]
+        usage = [(row["shard"], row["open_orders"], row["max_open_orders"]) for row in await gateway.usage()]
+    assert [report.get("reason") for report in reports] == [None, "too_many_open_orders", None]
+    assert usage == [("north", 1, 1), ("south", 1, 1)]

@@ -34,6 +34,7 @@ class ClusterSettings(NamedTuple):
     intake: IntakeLimits = IntakeLimits()
     founding_commands: tuple[bytes, ...] = ()
     founders: tuple[bytes, ...] = ()
+    founding_limits: tuple[bytes, ...] = ()
     segment_size_bytes: int = SEGMENT_SIZE_BYTES
     storage_margin_bytes: int = 4_000
     release: Release = Release("simulated", NEWEST_LEVEL)

@@ -114,6 +114,7 @@ _UNKNOWN_OUTCOME: Final = Fault(
 _PRICE: Final = Fault(400, -1013, "Filter failure: PRICE_FILTER")
 _QUANTITY: Final = Fault(400, -1013, "Filter failure: LOT_SIZE")
 _NO_LEVEL: Final = Fault(400, -2010, "Order book liquidity is too low for this pegged order.")
+_TOO_MANY_TIPS: Final = Fault(400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
 _NO_MARKET: Final = Fault(400, -2010, "Market is closed.")
 
 _FAULTS: Final[Mapping[str, Fault]] = {
@@ -145,6 +146,9 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.NOTIONAL_TOO_LARGE: Fault(400, -1013, "Filter failure: NOTIONAL"),
     Reason.PRICE_OUTSIDE_BAND: Fault(400, -1013, "Filter failure: PERCENT_PRICE"),
     Reason.TOO_MANY_OPEN_ORDERS: Fault(400, -1013, "Filter failure: MAX_NUM_ORDERS"),
+    Reason.TOO_MANY_MATCHES: Fault(
+        429, -1015, "Too many new orders that search the book; wait a second, or send a LIMIT order with IOC.", 1.0
+    ),
     Reason.DISPLAY_QUANTITY_TOO_SMALL: Fault(400, -1013, "Filter failure: ICEBERG_PARTS"),
     Reason.NO_LIQUIDITY: Fault(400, -2010, "Order book liquidity is less than LOT_SIZE filter minimum quantity."),
     Reason.POST_ONLY_WOULD_TRADE: Fault(400, -2010, "Order would immediately match and take."),
@@ -180,6 +184,8 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
         return _NO_LEVEL
+    if reason is Reason.TOO_MANY_OPEN_ORDERS and "iceberg" in (detail or ""):
+        return _TOO_MANY_TIPS
     return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
 
 

@@ -123,6 +123,21 @@ class FixSummary(Struct, kw_only=True, forbid_unknown_fields=True):
     with_lost_reports: Index
 
 
+class VenueLimits(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The limits of each account that has none of its own. 0 means no limit. None means that it was never set."""
+
+    max_open_orders: Index | None
+    allowance: Index | None
+
+
+class ConfiguredLimits(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The limits that a configuration gives to an account, or without `account` to the venue. 0 means no limit."""
+
+    account: Account | UnsetType = UNSET
+    max_open_orders: Index | UnsetType = UNSET
+    allowance: Index | UnsetType = UNSET
+
+
 class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     """The cluster as one node sees it.
 
@@ -137,6 +152,8 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `different_settings` has each setting that must be the same on all nodes but is not, with its value by node.
 
+    `account_limits` are those of the venue. From feature level 6 on, a None in them means an unfinished upgrade.
+
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
     `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
@@ -149,6 +166,7 @@ class Cluster(Struct, kw_only=True, forbid_unknown_fields=True):
     leader: str | None
     quorum: bool
     feature_level: Count | UnsetType = UNSET
+    account_limits: VenueLimits | UnsetType = UNSET
     voters: list[str] | UnsetType = UNSET
     is_instance: Literal[True] | UnsetType = UNSET
     next_vote: str | UnsetType = UNSET
@@ -303,6 +321,22 @@ class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
     balances: list[Balance]
     key_ids: list[str]
     positions: list[Position]
+
+
+class Usage(Struct, kw_only=True, forbid_unknown_fields=True):
+    """How much of its limits an account uses. A limit of 0 means no limit.
+
+    Its icebergs hold `allowance_held` of the `allowance`. `allowance_used` comes back within 10 seconds.
+    `own_limits` names the limits that were set for this account. The others are those of the venue.
+    """
+
+    account: Account
+    open_orders: Index
+    max_open_orders: Index
+    allowance_held: Index
+    allowance_used: Index
+    allowance: Index
+    own_limits: list[Literal["max_open_orders", "allowance"]]
 
 
 class AccountValue(Struct, kw_only=True, forbid_unknown_fields=True):

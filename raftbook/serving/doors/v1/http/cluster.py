@@ -10,9 +10,9 @@ from starlette.requests import Request
 from raftbook.cluster.maintenance.joining import Invitation, certificate_for, invitation
 from raftbook.errors import CertificateError, ProblemError
 from raftbook.formats.json import answers as documents
-from raftbook.formats.json import record_to_json
+from raftbook.formats.json import command_to_json, record_to_json
 from raftbook.queries.sessions import session_counts
-from raftbook.queries.venue import api_keys_of, feature_level_of
+from raftbook.queries.venue import api_keys_of, feature_level_of, venue_limits_of
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
@@ -75,12 +75,14 @@ class ClusterHandlers(Handlers):
         ]
         count, connected, with_lost_reports = session_counts(self._reads.state)
         sessions = {"count": count, "connected": connected, "with_lost_reports": with_lost_reports}
+        limits = venue_limits_of(self._reads.state)
         document = {
             "name": self._service.config.cluster.name,
             "id": self._service.cluster_id,
             "leader": self._service.status().leader,
             "quorum": self._service.reaches_majority,
             "feature_level": feature_level_of(self._reads.state),
+            "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
             "voters": self._service.voters,
             **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
             **self._conflicts(),
@@ -89,6 +91,15 @@ class ClusterHandlers(Handlers):
             "nodes": nodes,
         }
         return HttpAnswer(document, log_index)
+
+    @Endpoint("GET", "/v1/cluster/configured-limits", (list[answers.ConfiguredLimits],), _TAG, role=Role.ADMIN)
+    async def configured_limits(self, _: Request, __: Query) -> HttpAnswer:
+        """The limits of accounts in the configuration of this node, and last those of the venue, with their defaults.
+
+        They need not be the limits that apply. `raftbook cluster upgrade` sets those of them that were never set.
+        """
+        commands = map(command_to_json, self._service.config.founding_limits)
+        return HttpAnswer([{name: value for name, value in one.items() if name != "op"} for one in commands], None)
 
     @read_endpoint("/v1/node", answers.Node, query=(_DIGEST_AT, _STATE_DIGEST), tag=_TAG)
     async def node(self, request: Request, query: Query) -> HttpAnswer:

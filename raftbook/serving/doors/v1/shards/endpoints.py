@@ -111,6 +111,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._list, (), (HoldingHandlers.money, market.list_needs)),
             (self._value, (_SHARD._replace(required=True),), (AccountHandlers.get_value,)),
             (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
+            (self._page, (), (HoldingHandlers.list_usage,)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
             (self._order, (SYMBOL, _SHARD), (orders.get_order,)),

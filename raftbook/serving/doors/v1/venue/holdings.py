@@ -1,4 +1,4 @@
-"""Endpoints about what accounts hold: positions, the list of all accounts, and the totals of each asset."""
+"""Endpoints about what accounts hold: positions, limits, the list of all accounts, and the totals of each asset."""
 
 from __future__ import annotations
 
@@ -21,6 +21,9 @@ from raftbook.queries.accounts import (
     key_ids_by_account,
     mentioned_accounts,
     money_totals,
+    own_limits_of,
+    usage_of,
+    using_accounts,
 )
 from raftbook.queries.contracts import Positions
 from raftbook.queries.venue import assets_of, instruments_of
@@ -29,7 +32,7 @@ from raftbook.records.history.questions import Fees, FindFees
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.accounts import of_all_accounts
-from raftbook.serving.doors.v1.http.answers import AccountSummary, AssetTotals
+from raftbook.serving.doors.v1.http.answers import AccountSummary, AssetTotals, Usage
 from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, SYMBOL, Query, integer_parameter, settle_read
 from raftbook.serving.doors.v1.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_names, next_page
@@ -114,6 +117,32 @@ class HoldingHandlers(Handlers):
             return HttpAnswer(Items(rows, lambda row: row), log_index, headers=next_page(names, limit))
 
         return Reading(SMALL_READING + 1, read)
+
+    @read_endpoint("/v1/usage", list[Usage], query=(ACCOUNT, _ACCOUNTS, CURSOR), tag=_TAG, headers=NEXT_PAGE)
+    async def list_usage(self, request: Request, query: Query) -> Reading:
+        """The limits of accounts and how much of them is in use, sorted by account.
+
+        Without `account`, the answer has the accounts that the caller's key is for. If that is for all accounts, it has
+        those that use something or have limits of their own. In a long list, some may be newer than its log index.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        await settle_read(self._desk, query)
+
+        async def read() -> HttpAnswer:
+            state, limit, turn = self._reads.state, query["limit"], self._desk.slices.turn
+            log_index, candidates = state.index, using_accounts(state) if accounts is None else accounts
+            names = await first_names(candidates, query["cursor"], limit + 1, turn)
+            rows = []
+            for count, name in enumerate(names[:limit], 1):
+                usage, own = usage_of(state, name, self._reads.log_time_now), own_limits_of(state, name)
+                if accounts is not None or own or usage.open_orders or usage.allowance_used:
+                    figures = {field: value for field, value in usage._asdict().items() if field != "has_own_limits"}
+                    rows.append({**figures, "own_limits": own})
+                if count % (SLICE_NAMES // _COST_OF_RECORD) == 0:
+                    await turn()
+            return HttpAnswer(Items(rows, lambda row: row), log_index, headers=next_page(names, limit))
+
+        return Reading(SMALL_READING + 1 if accounts is None else len(accounts), read)
 
     @read_endpoint("/v1/money", list[AssetTotals], tag=_TAG, role=Role.ADMIN)
     async def money(self, _: Request, query: Query) -> Reading:

@@ -54,7 +54,7 @@ async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, ser
     assert found["raftbook_applied_index"] == found["raftbook_commit_index"] == status.applied_index
     assert found["raftbook_disk_free_bytes"] == status.storage_free_bytes > 0
     assert found["raftbook_intake_submissions"] == found["raftbook_proposals_pending"] == 0
-    assert found["raftbook_submissions_executed_total"] == 4  # Feature level, node, instrument and order.
+    assert found["raftbook_submissions_executed_total"] == 5  # Feature level, node, limits, instrument and order.
     assert found["raftbook_submit_to_report_seconds_count"] == 2
     assert found["raftbook_submit_to_report_seconds_sum"] == pytest.approx(0.5)
     assert found["raftbook_log_sync_seconds_count"] >= 2

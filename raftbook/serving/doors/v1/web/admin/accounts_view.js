@@ -1,6 +1,7 @@
-// All accounts, page by page, and one account with its balances, positions, orders and keys.
+// All accounts, page by page, and one account with its limits, balances, positions, orders and keys.
 
 import { block, cancelAll, changeCredit, createKey, revokeKey, transfer, unblock } from "./account_actions.js";
+import { accountLimits, venueLimits } from "./account_limits.js";
 import { amounts, button, facts, numbers, panel, POSITION_COLUMNS, statusPill, Table } from "./parts.js";
 import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
@@ -39,6 +40,7 @@ function allAccounts(venue) {
     }),
     empty: "No accounts. The first deposit opens one.",
   });
+  const limits = venueLimits(venue);
   const from = element("input", { type: "search", placeholder: "Go to a name", "aria-label": "Show accounts from this name on", maxlength: 36 });
   from.addEventListener("input", venue.refresh);
   const further = button("Next page", () => {
@@ -48,13 +50,13 @@ function allAccounts(venue) {
 
   async function refresh() {
     const cursor = from.value.trim() === "" ? "" : `&cursor=${encodeURIComponent(from.value.trim())}`;
-    const { document, nextCursor } = await venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`);
+    const [{ document, nextCursor }] = await Promise.all([venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`), limits.refresh()]);
     next = nextCursor;
     further.hidden = next === null;
     table.show(document);
   }
 
-  return { panels: [panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
+  return { panels: [...limits.panels, panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
 }
 
 /** @param {string[]} texts */
@@ -102,6 +104,7 @@ function oneAccount(venue, account) {
     actions: (key) => ({ Revoke: () => revokeKey(venue, key) }),
     empty: "No keys.",
   });
+  const limits = accountLimits(venue, account);
   const blocking = button("Block", () => block(venue, account));
   const unblocking = button("Unblock", () => unblock(venue, account));
 
@@ -113,6 +116,7 @@ function oneAccount(venue, account) {
       venue.read(`/v1/positions?account=${name}`),
       venue.read(`/v1/orders?account=${name}`),
       venue.read("/v1/keys"),
+      limits.refresh(),
     ]);
     state.show({ Status: status === "blocked" ? "Blocked" : "Active", ...(warning !== undefined && { Warning: warning }) });
     blocking.hidden = status === "blocked";
@@ -126,6 +130,7 @@ function oneAccount(venue, account) {
   return {
     panels: [
       panel(`Account ${account}`, [blocking, unblocking], state.node),
+      ...limits.panels,
       panel("Balances", [button("Give credit", () => changeCredit(venue, account)), button("Deposit", () => transfer(venue, "deposit", account), "primary")], balances.node),
       panel("Positions", [], positions.node),
       panel("Open orders", [button("Cancel orders", () => cancelAll(venue, account))], orders.node),

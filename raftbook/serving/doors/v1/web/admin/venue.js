@@ -109,7 +109,7 @@ export function outcomeOf(commands, reports, done) {
   const why = ({ reason, detail }) => REASONS[reason ?? ""] ?? (detail ? sentence(detail) : inWords(reason));
   const lines = failed.slice(0, MOST_NAMED).map((each) => (commands.length === 1 ? why(each) : `${each.symbol}: ${why(each)}`));
   if (failed.length > MOST_NAMED) lines.push(`And ${failed.length - MOST_NAMED} more.`);
-  // The node cancels most orders of a large book one by one, before the command itself.
+  // A node of an earlier release cancels most orders of a large book one by one, before the command itself.
   const canceled = failed.flatMap(({ events = [] }) => events).filter(({ event }) => event === "order_canceled").length;
   if (canceled > 0) lines.push(`Orders that were canceled before that: ${canceled}.`);
   const accepted = reports.length - failed.length;

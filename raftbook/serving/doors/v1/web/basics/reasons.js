@@ -28,7 +28,7 @@ const REASONS = {
   cancel_after: "A trading program of this account stopped.",
   disconnected: "The trading program that entered it lost its connection.",
   price_outside_band: "The price is too far from the last trade. Choose a closer one.",
-  too_many_open_orders: "You have too many open orders in this market. Cancel one first.",
+  too_many_open_orders: "You have too many open orders. Cancel one first.",
   too_many_matches: "The market had too much to do at once. Enter the rest again.",
   would_trigger: "The last price has already reached the stop price. Choose another one.",
   requested: "You canceled it.",
@@ -53,6 +53,9 @@ const REASONS = {
   forbidden: "Your API key does not allow this. Use another key, or ask your administrator.",
 };
 
+/** Several limits refuse an order with these codes. Only the exchange's `detail` says which one, and what helps. */
+const OF_SEVERAL_LIMITS = new Set(["too_many_open_orders", "too_many_matches"]);
+
 /** Why a node did not accept a key. @type {Record<string, string>} */
 const KEY_PROBLEMS = {
   unauthenticated: "The exchange does not know this key. Check that you pasted all of it, or ask your administrator for a new one.",
@@ -67,6 +70,7 @@ const KEY_PROBLEMS = {
  * @param {string | undefined} code @param {string} [detail]
  */
 export function inWords(code, detail) {
+  if (detail && OF_SEVERAL_LIMITS.has(code ?? "")) return sentence(detail);
   return REASONS[code ?? ""] ?? sentence(detail ?? String(code).replaceAll("_", " "));
 }
 

@@ -1,0 +1,117 @@
+"""The steps of `raftbook cluster upgrade`: the feature level, the limits of single accounts, and those of the venue.
+
+The limits of the venue come last, so no order is refused in between. Each step sets only what was never set. So an
+upgrade can be interrupted and run again, and it overwrites nothing that an operator has set.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+
+from cli.display.errors import WrongUsageError
+from cli.display.venue import limits_words
+from raftbook.vocabulary.commands import FIRST_LEVELS, SetAccountLimits
+
+if TYPE_CHECKING:
+    from cli.display.tables import Json
+    from raftbook.client import RaftbookClient
+
+ROOM_FACTOR: Final = 4
+"""An account that uses half of a limit or more gets so many times what it uses."""
+
+_LIMITS: Final = ("max_open_orders", "allowance")
+
+
+class Change(NamedTuple):
+    """The limits to set for an account, or for the venue. `usage` is there if it is the reason for one of them."""
+
+    account: str | None
+    limits: dict[str, int]
+    usage: Json | None = None
+
+    @property
+    def command(self) -> Json:
+        whose = {} if self.account is None else {"account": self.account}
+        return {"op": "set_account_limits", **whose, **self.limits}
+
+    def __str__(self) -> str:
+        if self.usage is None:
+            return limits_words(self.command)
+        orders, allowance = (_use(self.usage, name) for name in _LIMITS)
+        return f"{limits_words(self.command)}, since it is near a limit ({orders:,} open orders, {allowance:,} tips)"
+
+
+def is_unfinished(cluster: Json) -> bool:
+    """Whether the feature level has limits of accounts, but those of the venue were never set."""
+    return bool(_missing_limits(cluster, cluster.get("feature_level") or 1))
+
+
+def _missing_limits(cluster: Json, level: int) -> list[str]:
+    if level < FIRST_LEVELS[SetAccountLimits]:
+        return []
+    return [name for name, most in cluster.get("account_limits", {}).items() if most is None]
+
+
+def level_after_upgrade(cluster: Json) -> int:
+    """The newest level that any node knows. If another node does not know it, the refusal names that node."""
+    return max(node.get("newest_level") or 1 for node in cluster["nodes"])
+
+
+async def read_cluster(client: RaftbookClient, *, at_least: int | None = None) -> Json:
+    """Raises WrongUsageError if the node cannot be upgraded from here."""
+    if at_least is not None:
+        return cast("Json", (await client.get("/v1/cluster", {"at_least": str(at_least)}, wait_s=5.0)).document)
+    cluster: Json = dict(await client.cluster())
+    if "shards" in cluster:
+        raise WrongUsageError("a gateway has no feature level; run this at a node of each shard")
+    if "feature_level" not in cluster:
+        raise WrongUsageError("the node at --url runs a release without feature levels; install the new one first")
+    return cluster
+
+
+async def changes_of(client: RaftbookClient, cluster: Json, *, at_least: int | None = None) -> list[Change]:
+    """The limits that the upgrade sets, those of the venue last. Empty if it has them already."""
+    missing = _missing_limits(cluster, level_after_upgrade(cluster))
+    if not missing:
+        return []
+    configured = cast("list[Json]", (await client.get("/v1/cluster/configured-limits")).document)
+    return planned(missing, configured, await client.usage(at_least=at_least))
+
+
+def planned(missing: list[str], configured: list[Json], usages: Iterable[Json]) -> list[Change]:
+    """`missing` names the limits that the venue lacks. `configured` ends with the venue's."""
+    *of_accounts, venue = configured
+    wanted: dict[str, dict[str, Any]] = {
+        one["account"]: {name: one[name] for name in _LIMITS if name in one} for one in of_accounts
+    }
+    near = {}
+    for usage in usages:
+        limits = wanted.setdefault(usage["account"], {})
+        for name in usage["own_limits"]:
+            limits.pop(name, None)
+        for name in missing:
+            if name not in (*limits, *usage["own_limits"]) and 0 < venue[name] <= 2 * _use(usage, name):
+                limits[name] = ROOM_FACTOR * _use(usage, name)
+                near[usage["account"]] = usage
+    changes = [Change(account, limits, near.get(account)) for account, limits in sorted(wanted.items()) if limits]
+    return [*changes, Change(None, {name: venue[name] for name in missing})]
+
+
+def _use(usage: Json, limit: str) -> int:
+    """What is used of the allowance does not count. It is not measured before there is one, and soon comes back."""
+    return int(usage["open_orders" if limit == "max_open_orders" else "allowance_held"])
+
+
+async def consequence(client: RaftbookClient) -> str | None:
+    """What the upgrade will do, for `ask_first`."""
+    cluster = await read_cluster(client)
+    sentences: list[str] = []
+    if (old := cluster["feature_level"]) < (new := level_after_upgrade(cluster)):
+        sentences.append(
+            f"This raises the feature level from {old} to {new}. Its rules apply to all orders from then on, and no "
+            "node can go back to an older release. This cannot be undone."
+        )
+    if changes := await changes_of(client, cluster):
+        sentences += ["This sets the limits of accounts, and cancels no order:", *(f"  {one}" for one in changes)]
+    return "\n".join(sentences) or None
