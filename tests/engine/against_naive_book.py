@@ -5,7 +5,8 @@
 Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
 With `--sessions`, every life has them too, and most orders come through sessions.
 With `--venue`, every life has schedules and contracts.
-With `--tight`, the limits of work are so low that small books meet them.
+With `--tight`, the limits of work are so low that small books meet them, and many commands are drawn to meet them.
+The seed chooses the feature level of a life, unless `--level` names it. `upgrade` raises 5 to 6 while work is left.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
@@ -29,6 +30,7 @@ from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import NEWEST_LEVEL, WorkLimits
 from tests.engine.dense_flow import SYMBOLS, DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
+from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NODE_IDS, NodeFlow, a_crowd
@@ -55,6 +57,17 @@ ENTRIES_PER_CHECK = 5
 
 The whole state is compared half as often. The engine is restored from a snapshot a tenth as often.
 """
+UPGRADE = "upgrade"
+LEVELS = (UPGRADE, str(NEWEST_LEVEL), str(NEWEST_LEVEL), "4", "5")
+"""Seeds take them in turn."""
+
+
+class Work(NamedTuple):
+    """The feature level at which a life begins, its limits of work, and the flow that meets them."""
+
+    level: int
+    limits: WorkLimits | None
+    flow: LimitFlow
 
 
 class Life(NamedTuple):
@@ -70,9 +83,16 @@ class Failure(NamedTuple):
     story: str
 
 
-def live(seed: int, *, lists: bool = False, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live(
+    seed: int,
+    *,
+    lists: bool = False,
+    tight: bool = False,
+    level: str | None = None,
+    entries_per_check: int = ENTRIES_PER_CHECK,
+) -> Life:
     """One life, the same for every time it is lived. AssertionError where engine and oracle differ."""
-    numbers = Random(seed)
+    numbers, work = Random(seed), _work(seed, tight, level)
     numbers_of_money = Random(f"money of {seed}")
     if lists or seed % 2:
         flow, money = ListFlow(numbers), ListMoneyFlow(numbers_of_money, MONEY_SHARE, 1 if lists else 0.5)
@@ -80,21 +100,21 @@ def live(seed: int, *, lists: bool = False, tight: bool = False, entries_per_che
         flow, money = DenseFlow(numbers), MoneyFlow(numbers_of_money, MONEY_SHARE)
     keys = KeyFlow(Random(f"keys of {seed}"), KEYS_SHARE)
     # Every third cluster is so small that its last voter is to go, and every tenth is full from the beginning.
-    nodes = NodeFlow(Random(f"nodes of {seed}"), NODES_SHARE, NODE_IDS if seed % 3 else NODE_IDS[:2])
-    both = SideBySide(flow.closed_orders_kept, MOST_KEYS, limits=_limits(seed, tight))
+    nodes = NodeFlow(Random(f"nodes of {seed}"), NODES_SHARE, NODE_IDS if seed % 3 else NODE_IDS[:2], work.level)
+    both = SideBySide(flow.closed_orders_kept, MOST_KEYS, limits=work.limits)
     now = flow.first_moment
     both.apply(now, money.begin(flow.instruments()))
     if isinstance(flow, ListFlow):
-        both.apply(now, _to_newest_level(seed))
+        both.apply(now, [RaiseLevel(work.level)])
     if seed % 10 == 0:
         both.apply(now, a_crowd())
     moments = Random(f"snapshots of {seed}")
     entries = moments.randrange(entries_per_check)
     while both.next_sequence <= COMMANDS_PER_LIFE:
-        now += flow.elapsed(now) + money.elapsed()
+        now += flow.elapsed(now) + money.elapsed() + work.flow.elapsed(now)
         commands = flow.commands(now, both.live_orders, both.exchange.statuses)
         others = (*keys.commands(now), *nodes.commands(now), *money.commands(now))
-        both.apply(now, (*money.ordered(commands), *others))
+        both.apply(now, (*money.ordered(commands), *others, *work.flow.commands(now, both.exchange)))
         entries += 1
         if entries % entries_per_check == 0:
             both.exchange.check()
@@ -107,16 +127,20 @@ def live(seed: int, *, lists: bool = False, tight: bool = False, entries_per_che
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def live_with_sessions(seed: int, *, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live_with_sessions(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
     """As `live`, with lists and sessions."""
     flow, money = ListFlow(Random(seed)), ListMoneyFlow(Random(f"money of {seed}"), MONEY_SHARE / 3, 0.5)
     sessions = SessionFlow(Random(f"sessions of {seed}"), is_crowded=seed % 5 == 1)
-    both, now = SideBySide(flow.closed_orders_kept, limits=_limits(seed, tight)), flow.first_moment
+    work = _work(seed, tight, level)
+    both, now = SideBySide(flow.closed_orders_kept, limits=work.limits), flow.first_moment
     both.apply(now, (*sessions.begin()[:1], RaiseLevel(4), *money.begin(flow.instruments()), *sessions.begin()))
-    both.apply(now, _to_newest_level(seed))
+    both.apply(now, [RaiseLevel(work.level)])
     while both.next_sequence <= COMMANDS_PER_LIFE:
-        now += flow.elapsed(now) + sessions.elapsed()
+        now += flow.elapsed(now) + sessions.elapsed() + work.flow.elapsed(now)
         commands = (*money.ordered(flow.commands(now, both.live_orders, both.exchange.statuses)), *money.commands(now))
+        commands += tuple(work.flow.commands(now, both.exchange))
         both.apply(now, sessions.around(now, commands, both.exchange.sessions))
         if both.exchange.log_index % (4 * entries_per_check) == 0:
             both.exchange.check()
@@ -128,16 +152,19 @@ def live_with_sessions(seed: int, *, tight: bool = False, entries_per_check: int
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def live_at_a_venue(seed: int, *, tight: bool = False, entries_per_check: int = ENTRIES_PER_CHECK) -> Life:
+def live_at_a_venue(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
     """As `live`, with schedules and contracts. Every second life goes through bytes."""
-    flow = VenueFlow(Random(seed), NEWEST_LEVEL if _to_newest_level(seed) else 4)
-    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1, limits=_limits(seed, tight))
+    work = _work(seed, tight, level)
+    flow = VenueFlow(Random(seed), work.level)
+    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 1, limits=work.limits)
     rarely_drawn = ClearBook("NONE"), Settle(SYMBOLS[0], Number(1, 0))  # Both are refused.
     both.apply(flow.first_moment, (*flow.begin(), *rarely_drawn))
     after = _free_money(both.exchange)
     while both.next_sequence <= COMMANDS_PER_LIFE:
         now = flow.next_time(both.exchange)
-        commands, before = flow.next_commands(now, both.exchange), after
+        commands, before = (*flow.next_commands(now, both.exchange), *work.flow.commands(now, both.exchange)), after
         both.apply(now, commands)
         for book in both.exchange.books.values():
             if book.listing.forbids_self_trades:
@@ -155,14 +182,16 @@ def live_at_a_venue(seed: int, *, tight: bool = False, entries_per_check: int = 
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
-def _limits(seed: int, tight: bool) -> WorkLimits | None:
-    between = Random(f"limits of {seed}").randint
-    return WorkLimits(between(1, 4), between(1, 5), between(2, 9), between(1, 6), between(1, 4)) if tight else None
-
-
-def _to_newest_level(seed: int) -> tuple[RaiseLevel, ...]:
-    """Every fifth life stays at feature level 4."""
-    return () if seed % 5 == 3 else (RaiseLevel(NEWEST_LEVEL),)
+def _work(seed: int, tight: bool, level: str | None) -> Work:
+    level = level or LEVELS[seed % len(LEVELS)]
+    numbers = Random(f"limits of {seed}")
+    between, share = numbers.randint, 0.4 if tight else 0.08
+    limits = WorkLimits(between(1, 4), between(1, 5), between(2, 9), between(1, 6), between(1, 4))
+    if level != UPGRADE:
+        return Work(int(level), limits if tight else None, LimitFlow(numbers, share))
+    # An entry that is full of left-over work would put off the `raise_level` until that work is done.
+    limits = limits._replace(entry_events=between(40, 200), entry_looks=between(40, 200))
+    return Work(5, limits, LimitFlow(numbers, share, upgrade_after=between(20, 80)))
 
 
 def _free_money(exchange: Exchange) -> dict[tuple[str, str], int]:
@@ -202,12 +231,12 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
     parser.add_argument("--venue", action="store_true", help="every life has schedules and contracts")
     parser.add_argument("--tight", action="store_true", help="the limits of work are low")
+    parser.add_argument("--level", choices=sorted(set(LEVELS)), help="the feature level of every life")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
     kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
-    life = partial(
-        live_at_a_venue if options.venue else kind, tight=options.tight, entries_per_check=options.check_every
-    )
+    kind = live_at_a_venue if options.venue else kind
+    life = partial(kind, tight=options.tight, level=options.level, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
     columns = (TextColumn("commands"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn())
@@ -226,6 +255,7 @@ def main(arguments: Sequence[str]) -> int:
                 again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
                 again += " --sessions" if options.sessions else ""
                 again += " --tight" if options.tight else ""
+                again += f" --level {options.level}" if options.level else ""
                 again += " --venue" if options.venue else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue

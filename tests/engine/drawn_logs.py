@@ -9,6 +9,7 @@ from raftbook.engine import ClearBook, RaiseLevel
 from raftbook.vocabulary import encode_entry, split_entry
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 from tests.engine.determinism import ORIGIN, Log, raw_entry, state_machine
+from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.node_flow import NodeFlow
 from tests.engine.script_commands import parse_command
@@ -26,16 +27,16 @@ COMMANDS = 400
 class Writer:
     """Writes a log as a leader does: it repeats an entry that was cut, and adds empty ones while work is left."""
 
-    def __init__(self, closed_orders_kept: int, now: int) -> None:
+    def __init__(self, closed_orders_kept: int, now: int, level: int = NEWEST_LEVEL) -> None:
         self._closed_orders_kept = closed_orders_kept
         self._machine = state_machine(closed_orders_kept)
         self._raw_entries: list[bytes] = []
         self.exchange = self._machine.exchange
         self.count = 0
-        self.write(now, [RaiseLevel(NEWEST_LEVEL)])
+        self.write(now, [RaiseLevel(level)], is_divisible=False)
 
-    def write(self, now: int, commands: Sequence[LoggedCommand]) -> None:
-        raw = encode_entry(*split_entry(raw_entry(now, self.count + 1, commands)), is_divisible=self.count > 0)
+    def write(self, now: int, commands: Sequence[LoggedCommand], *, is_divisible: bool = True) -> None:
+        raw = encode_entry(*split_entry(raw_entry(now, self.count + 1, commands)), is_divisible=is_divisible)
         self.count += len(commands)
         self._apply(raw)
         while self.exchange.watermarks.get(ORIGIN, 0) < self.count:
@@ -95,5 +96,35 @@ def work_log() -> Log:
     return writer.log("work")
 
 
+def limits_log() -> Log:
+    """Small limits of accounts, and the icebergs and searches that meet them."""
+    flow, money, limits = ListFlow(Random(1)), ListMoneyFlow(Random(1), 0.05, 1), LimitFlow(Random(1), share=0.8)
+    now = flow.first_moment
+    writer = Writer(flow.closed_orders_kept, now)
+    writer.write(now, money.begin(flow.instruments()))
+    exchange = writer.exchange
+    while writer.count < 2 * COMMANDS:
+        now += flow.elapsed(now) + limits.elapsed(now)
+        commands = (*flow.commands(now, exchange.orders(), exchange.statuses), *money.commands(now))
+        writer.write(now, (*commands, *limits.commands(now, exchange)))
+    return writer.log("limits")
+
+
+def upgrade_log() -> Log:
+    """Leaves level 5 with expired orders, with orders that a block has left over, and in a cascade of stops."""
+    writer = Writer(CLOSED_ORDERS_KEPT, 1, level=5)
+    for lines in (
+        ["instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1", "maker buy 999 ACME @ 99 id=m"],
+        [f"holder sell 1 ACME stop=99 id=s{number}" for number in range(600)],
+        [f"quoter sell 1 ACME @ 200 id=q{number}" for number in range(1_010)],
+        [f"timer sell 1 ACME @ 201 gtd expire=2 id=t{number}" for number in range(1_010)],
+        ["seller sell 1 ACME @ 99 id=first"],
+    ):
+        writer.write(1, [parse_command(line) for line in lines])
+    # The start of the next entry has room only for expiries, so the other work is still there for the command.
+    writer.write(2, [parse_command("block quoter"), RaiseLevel(NEWEST_LEVEL)], is_divisible=False)
+    return writer.log("upgrade")
+
+
 def drawn_logs() -> list[Log]:
-    return [sessions_log(), venue_log(), work_log()]
+    return [sessions_log(), venue_log(), work_log(), limits_log(), upgrade_log()]

@@ -12,23 +12,25 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from raftbook.engine import Entry, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
+from raftbook.engine import Entry, EventKind, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
 from raftbook.tape.records import decode_books, decode_tape, encode_books
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.trials.simulation.world.replay import followed
 from raftbook.vocabulary import decode_entry, encode_entry, encode_events, split_entry
 from raftbook.vocabulary.commands import DivisibleEntry
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, WORK_LEVEL
+from tests.engine.dense_flow import ACCOUNTS
 from tests.engine.determinism import raw_entry
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from raftbook.engine import Command, Event, Execution, OrderState
     from raftbook.vocabulary.execution import EntryResult
     from raftbook.vocabulary.types import WorkLimits
 
 ORIGIN = "n1.1"
+LIMITS = {"open orders": "in all instruments", "tips": "as many tips", "looks": "searched the book"}
 
 
 class SideBySide:
@@ -76,7 +78,7 @@ class SideBySide:
         while self.exchange.watermarks.get(ORIGIN, 0) < self.next_sequence - 1:
             self.reached["entry was cut"] += 1
             executions += self._execute(entry)
-        self.reached["book is behind"] += len(self.exchange.journal.behind)
+        self.reached["book is behind"] += sum(book.is_behind for book in self.naive.books.values())
         self.reached["order is ending"] += sum(self.naive.why_ending(order) is not None for order in self.naive.live())
         return executions
 
@@ -98,19 +100,28 @@ class SideBySide:
         assert encoded == encode_events(_events(expected)), "the same events are encoded otherwise"
         if counts_looks:
             _assert_equal("looks", self.exchange.registry.looks, self.naive.looks)
+        self._assert_equal_usage()
         self.digest.update(encoded)
         self._count(executions)
+        self.reached.update(_limits_met(of_engine))
         if of_engine.tape != self.naive.tape_bytes():
             _assert_equal("tape", *(decode_tape(tape or b"\x90") for tape in (of_engine.tape, self.naive.tape_bytes())))
             raise AssertionError("the same tape is encoded otherwise")
         self.mirror = followed(self.mirror, self.exchange, of_engine)
         return executions
 
-    def _count(self, executions: Iterable[Execution]) -> None:
+    def _count(self, executions: Sequence[Execution]) -> None:
+        for *before, last in (execution.events for execution in executions):
+            if last.kind is EventKind.LEVEL_RAISED:
+                self.reached.update(f"raise_level: {name}" for event in before for name in names_of(event))
         for event in _events(executions):
             self.reached.update(names_of(event))
             if isinstance(event, OrderEvent):
                 self._told[event.order.order_id] = event.order
+
+    def _assert_equal_usage(self) -> None:
+        for account in ACCOUNTS:
+            _assert_equal("usage", self.exchange.usage(account), self.naive.usage(account))
 
     def assert_equal_state(self) -> None:
         exchange, naive = self.exchange, self.naive
@@ -154,6 +165,7 @@ class SideBySide:
         for symbol, book in books.items():
             self.exchange.books[symbol].trades = book.trades  # A state machine's snapshot has them.
         _assert_equal("snapshot of the restored exchange", self.exchange.to_snapshot(), snapshot)
+        self._assert_equal_usage()
 
 
 def assert_equal_sessions(exchange: Exchange, naive: NaiveExchange) -> None:
@@ -217,6 +229,13 @@ def names_of(event: Event) -> list[str]:
     if isinstance(event, OrderEvent | Rejection) and event.duplicate:
         names.append(f"{kind}, duplicate")
     return names
+
+
+def _limits_met(executions: Iterable[Execution]) -> Iterator[str]:
+    """Names the limits of accounts that have refused commands. Only the engine's words tell them from other limits."""
+    refusals = [event for event in _events(executions) if isinstance(event, Rejection) and event.detail is not None]
+    for refusal in refusals:
+        yield from (f"{refusal.kind.label}, {limit}" for limit, words in LIMITS.items() if words in refusal.detail)
 
 
 def _traits(order: OrderState) -> list[str]:

@@ -46,7 +46,8 @@ from raftbook.engine import (
 )
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
-from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_at_a_venue, live_with_sessions
+from tests.engine.against_naive_book import COMMANDS_PER_LIFE, UPGRADE, live, live_at_a_venue, live_with_sessions
+from tests.engine.limit_flow import OF_AN_UPGRADE, OF_LEVEL_5, OF_LIMITS
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.session_flow import OF_SESSIONS
 from tests.engine.side_by_side import SideBySide
@@ -330,15 +331,28 @@ def test_both_have_the_same_sessions(seed):
 
 
 @pytest.mark.campaign
-@pytest.mark.parametrize("seed", range(7, 7 + tries(4)))
+@pytest.mark.parametrize("seed", range(13, 13 + tries(4)))
 def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_free(seed):
     assert live_at_a_venue(seed).reached["schedule_changed"]
 
 
-@pytest.mark.parametrize("life", [partial(live, lists=True), live_with_sessions, live_at_a_venue])
-@pytest.mark.parametrize("seed", seeds(2, quick=1, first=1))
-def test_both_meet_the_limits_of_work_alike(life, seed):
-    assert life(seed, tight=True).reached["entry was cut"]
+KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue)
+
+
+@pytest.mark.parametrize(
+    ("level", "names"), [("5", OF_LEVEL_5), (UPGRADE, OF_AN_UPGRADE), ("6", OF_LIMITS)], ids=["5", UPGRADE, "6"]
+)
+def test_both_meet_the_limits_of_work_alike(level, names):
+    reached = sum((life(1, tight=True, level=level).reached for life in KINDS_OF_LIVES), Counter())
+    assert [name for name in names if not reached[name]] == []
+    assert level != "6" or not reached["order_canceled: too_many_matches"]
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("life", KINDS_OF_LIVES)
+@pytest.mark.parametrize("seed", range(2, 2 + tries(10)))
+def test_both_meet_the_limits_of_work_alike_in_life_after_life(life, seed):
+    assert life(seed, tight=True).commands >= COMMANDS_PER_LIFE
 
 
 @pytest.mark.interpreted
@@ -364,8 +378,8 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
-    reached += sum((live_at_a_venue(seed).reached for seed in range(1, 7)), Counter())
-    reached += live(1, tight=True).reached
+    reached += sum((live_at_a_venue(seed).reached for seed in range(1, 13)), Counter())
+    reached += live(1, tight=True, level="5").reached
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []

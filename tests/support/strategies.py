@@ -27,6 +27,7 @@ from raftbook.vocabulary.commands import (
     RemoveNode,
     ReplaceOrder,
     RevokeKey,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -241,6 +242,7 @@ of_money: st.SearchStrategy[Command] = st.one_of(
     st.builds(SetAccountStatus, identifiers, st.sampled_from(AccountStatus), not_after),
     st.builds(CancelAfter, identifiers, st.integers(0, 86_400), not_after),
 )
+account_limits = st.none() | st.just(0) | positive_integers
 commands: st.SearchStrategy[Command] = st.one_of(
     new_orders,
     new_lists(),
@@ -257,6 +259,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     new_nodes,
     st.builds(PromoteNode, node_ids, not_after),
     st.builds(RemoveNode, node_ids, not_after),
+    st.builds(SetAccountLimits, st.none() | identifiers, account_limits, account_limits, not_after),
     of_money,
     of_the_venue,
 )

@@ -11,6 +11,7 @@ keeps everything in lists, which it searches from end to end. It leaves out the 
     naive_records.py     orders, books, the events and the tape
     naive_money.py       assets, balances, fees and transfers
     naive_contracts.py   positions, and what orders in a contract hold
+    naive_limits.py      the limits of accounts, and what they have used
     naive_members.py     API keys and nodes of the cluster
     naive_sessions.py    sessions, their numbers, names and reports
 
@@ -58,12 +59,15 @@ from raftbook.trials.simulation.oracle.naive_terms import (
     judge_list,
     judge_new_order,
     judge_replaced_order,
+    refuse_beyond_limits,
+    refuse_more_tips,
     refuse_without_funds,
 )
 from raftbook.vocabulary import commands, decode_command
 from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
+    AccountLimitsEvent,
     AuctionEvent,
     BookCleared,
     Event,
@@ -76,7 +80,7 @@ from raftbook.vocabulary.events import (
     Ticked,
 )
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.records import AccountRecord, UsageRecord
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
     MOST_KEYS,
@@ -114,13 +118,14 @@ class NaiveExchange(FundedRecords):
         self.log_index, self.event_count, self.looks = log_index, 0, 0
         self.tape, self.touched = [], set()
         self._go_to(max(self.time, entry.timestamp))
-        executions = self._of_the_entry()
+        executions, executed_before = self._of_the_entry(), len(self._executed)
         for run in entry.runs:
             self.is_first_run = not self._executed
             for sequence, command in enumerate(run.commands, run.first_sequence):
                 is_next = sequence == 1 or (run.origin, sequence - 1) in self._executed
                 is_full = self.event_count >= self.limits.entry_events or self.looks >= self.limits.entry_looks
-                if isinstance(entry, commands.DivisibleEntry) and is_full:
+                must_go_on = self.feature_level >= 6 and len(self._executed) == executed_before
+                if isinstance(entry, commands.DivisibleEntry) and is_full and not must_go_on:
                     break
                 if is_next and (run.origin, sequence) not in self._executed:
                     self._executed.add((run.origin, sequence))
@@ -151,7 +156,7 @@ class NaiveExchange(FundedRecords):
 
     def _go_to(self, time: int) -> None:
         over = sorted([refusal for refusal in self._refusals if refusal[2] < time], key=lambda refusal: refusal[2])
-        for refusal in over[: self.room]:
+        for refusal in over[: self.work_limits.command_events if self.feature_level >= 5 else None]:
             self._refusals.remove(refusal)
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
@@ -163,14 +168,22 @@ class NaiveExchange(FundedRecords):
         for book in self.books.values():
             book.stepped_until = time
         self._expire(time)
+        self._catch_up()
+        self._end_left_over()
+        self.sessions.forget_idle()
+
+    def _catch_up(self) -> None:
+        """The stops of instruments that are behind go on (A3)."""
         for book in self.books.values():
             if book.is_behind and self.room > 0:
                 book.is_behind = False
                 run_queue(self, book)
+
+    def _end_left_over(self) -> None:
+        """The orders that cancels have left over end (A2)."""
         for order in self.live():
             if order.ends_with is not None and self.room > 0:
                 self.cancel(order, order.ends_with)
-        self.sessions.forget_idle()
 
     def _expire(self, until: int) -> None:
         self.expired_until = until
@@ -216,7 +229,7 @@ class NaiveExchange(FundedRecords):
             return None
         if not isinstance(command, commands.SessionRequest):
             return None
-        inner = decode_command(command.command)
+        inner = self._of_this_level(decode_command(command.command))
         is_allowed = isinstance(inner, commands.Malformed) or self.sessions.allows(inner)
         order = self._answer(inner if is_allowed else commands.NOT_OF_SESSION)
         self.sessions.asked = None
@@ -296,6 +309,8 @@ class NaiveExchange(FundedRecords):
             case commands.CancelAfter():
                 cancel_at = min(self.time + command.timeout_s * 10**9, LARGEST)
                 self._change_account(command.account, cancel_at=cancel_at if command.timeout_s else None)
+            case commands.SetAccountLimits():
+                self._set_account_limits(command)
             case commands.Malformed():
                 raise RefusedError(Reason.MALFORMED)
             case _:
@@ -356,6 +371,7 @@ class NaiveExchange(FundedRecords):
             return self._repeat(command, used)
         self._refuse_again(command)
         self._refuse_late(command)
+        looks_before = self.looks
         try:
             _refuse_live(latest)
             self._refuse_blocked(command.account)
@@ -366,9 +382,12 @@ class NaiveExchange(FundedRecords):
                 else [judge_new_order(self, book, command)]
             )
             refuse_without_funds(self, orders)
+            refuse_beyond_limits(self, orders)
         except RefusedError as refused:
             self._remember_refusal(command, refused.reason)
             raise
+        finally:
+            self.account_limits.use(command.account, self.looks - looks_before, self.time)
         for order in orders:
             self._forget_refusals(order.command)
             self.order_count += 1
@@ -454,6 +473,7 @@ class NaiveExchange(FundedRecords):
                 only_quantity = commands.ReplaceOrder(command.account, other.order_id, None, None, command.quantity)
                 changes[other] = judge_replaced_order(self, other, only_quantity)
         self.money.refuse_without_funds(list(changes.values()))
+        refuse_more_tips(self, changes)
         start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
         return order
 
@@ -538,7 +558,12 @@ class NaiveExchange(FundedRecords):
             self.closed.sort(key=lambda order: order.order_id)
         if self.feature_level == 3 < command.level:
             self.money.leave_level_3()
+        leaves_level_5 = self.feature_level == 5 < command.level
         self.feature_level = max(self.feature_level, command.level)
+        if leaves_level_5:
+            self._expire(self.time)
+            self._end_left_over()
+            self._catch_up()
         self.tell(LevelEvent, EventKind.LEVEL_RAISED, self.feature_level)
 
     # Accounts.
@@ -551,6 +576,24 @@ class NaiveExchange(FundedRecords):
         if record == AccountRecord(name):
             del self.accounts[name]
         self.tell(AccountEvent, EventKind.ACCOUNT_CHANGED, record)
+
+    def _set_account_limits(self, command: commands.SetAccountLimits) -> None:
+        limits, account = self.account_limits, command.account
+        limits.change(command)
+        told = (account, limits.max_open_orders(account), limits.allowance(account))
+        self.tell(AccountLimitsEvent, EventKind.ACCOUNT_LIMITS_CHANGED, *told)
+
+    def usage(self, account: str) -> UsageRecord:
+        limits, live = self.account_limits, self.live(account)
+        return UsageRecord(
+            account,
+            open_orders=len(live),
+            max_open_orders=limits.max_open_orders(account),
+            allowance_held=sum(order.allowance_held for order in live),
+            allowance_used=limits.used(account, self.time),
+            allowance=limits.allowance(account),
+            has_own_limits=account in limits.named,
+        )
 
     # What a command names.
 

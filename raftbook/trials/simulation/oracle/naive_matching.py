@@ -95,35 +95,67 @@ def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
 
 
 def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | None:
-    """None if all of an order would trade: what `_take` does, played with copies."""
+    """None if all of a `fok` order would trade. Counts the looks of its search."""
     book = records.book_of(order)
-    taker, makers = replace(order), book.makers_for(order)
-    best_price, protection = makers[0].limit if makers else 0, book.instrument.market_protection
-    queue = [replace(maker) for maker in makers if order.price or is_inside(maker.limit, best_price, protection)]
-    if sum(maker.leaves_quantity for maker in queue) < taker.leaves_quantity:
+    makers, protection = book.makers_for(order), book.instrument.market_protection
+    makers = [maker for maker in makers if order.price or is_inside(maker.limit, makers[0].limit, protection)]
+    has_too_little = sum(maker.leaves_quantity for maker in makers) < order.leaves_quantity
+    if has_too_little and not (makers and _must_search(records, order, makers[0].limit)):
         return Reason.FOK
-    matches = 0
+    reason, met = _play(records, order, makers)
+    if records.feature_level < 6:
+        records.looks += len(met)
+    elif reason is None:
+        records.looks += len(set(met))
+    else:
+        obstacles = [obstacle(book, order, maker, makers[0].limit, book.last_price) for maker in makers]
+        ends = [place for place, one in enumerate(obstacles, 1) if one is not None and not _skips(order, one)]
+        looks = min(ends, default=len(makers))
+        records.looks += looks
+        records.account_limits.use(order.command.account, looks, records.time)
+    return reason
+
+
+def _must_search(records: NaiveRecords, order: NaiveOrder, best_price: int) -> bool:
+    """Whether a `fok` order searches even if the book has too little (rule 60)."""
+    book, account = records.book_of(order), order.command.account
+    protection = book.instrument.market_protection
+    end_of_reach = order.price or (LARGEST if protection is None else best_price * (10_000 + protection) // 10_000)
+    has_own = any(records.book_of(own) is book and own.buys != order.buys for own in records.live(account))
+    could_be_stopped = (
+        (book.instrument.price_band is not None and bool(book.last_price))
+        or (has_own and order.self_trade_prevention is not SelfTradePrevention.NONE)
+        or order.leaves_quantity * (min(end_of_reach, LARGEST) if order.buys else best_price) > LARGEST
+    )
+    return could_be_stopped and records.account_limits.allowance(account) > 0
+
+
+def _skips(taker: NaiveOrder, stopped_by: Reason | None) -> bool:
+    return stopped_by is Reason.SELF_TRADE and taker.self_trade_prevention is SelfTradePrevention.CANCEL_OLDEST
+
+
+def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) -> tuple[Reason | None, list[int]]:
+    """Does what `_take` does, with copies. Returns why the order is not filled, and the maker's id for each match."""
+    book, taker, queue = records.book_of(order), replace(order), [replace(maker) for maker in makers]
+    met: list[int] = []
     while queue and taker.leaves_quantity > 0:
         maker = queue.pop(0)
-        if matches == records.limits.matches:
-            return Reason.TOO_MANY_MATCHES
-        matches += 1
-        records.looks += 1
-        stopped_by = obstacle(book, taker, maker, best_price, book.last_price)
-        if records.why_ending(maker) or (
-            stopped_by is Reason.SELF_TRADE and taker.self_trade_prevention is SelfTradePrevention.CANCEL_OLDEST
-        ):
+        if len(met) == records.limits.matches:
+            return Reason.TOO_MANY_MATCHES, met
+        met.append(maker.order_id)
+        stopped_by = obstacle(book, taker, maker, makers[0].limit, book.last_price)
+        if records.why_ending(maker) or _skips(taker, stopped_by):
             continue
         quantity = min(maker.visible_quantity, taker.leaves_quantity)
         if stopped_by is not None or taker.notional + quantity * maker.limit > LARGEST:
-            return Reason.FOK
+            return Reason.FOK, met
         maker.take(quantity, maker.limit)
         taker.take(quantity, maker.limit)
         if maker.leaves_quantity > 0:
             maker.tip = maker.full_tip
             level = [other for other in queue if other.price == maker.price]
             queue.insert(len(level), maker)
-    return None if taker.leaves_quantity == 0 else Reason.FOK
+    return None if taker.leaves_quantity == 0 else Reason.FOK, met
 
 
 def within_reach(
@@ -201,6 +233,7 @@ def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
         records.note_arrival(order)
         records.show(order)
         records.tell_order(EventKind.ORDER_RESTATED, order, Reason.ICEBERG_REFRESH)
+        records.account_limits.use(order.command.account, 100, records.time)
 
 
 def _meet_own_orders(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) -> None:
@@ -211,13 +244,15 @@ def _meet_own_orders(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) 
         for other in records.live(order.command.account)
         if records.book_of(other) is book and other.buys != order.buys and other.ends_with is None
     ]
-    if crossed and len(own) > records.limits.matches:
+    if records.feature_level >= 6:
+        own.sort(key=lambda other: (other.priority[0], other.order_id))
+    elif crossed and len(own) > records.limits.matches:
         records.cancel(order, Reason.TOO_MANY_MATCHES)
     elif crossed:
         records.looks += len(own)
-        for other in own:
-            if order.is_live and other.is_live and other in crossed and records.why_ending(other) is None:
-                _prevent(records, other, order)
+    for other in own:
+        if order.is_live and other.is_live and other in crossed and records.why_ending(other) is None:
+            _prevent(records, other, order)
 
 
 def _rest(records: NaiveRecords, order: NaiveOrder) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgspec import Raw
 
 from raftbook.tape.records import Added, Copied, Lowered, Record, Sequence, traded
+from raftbook.trials.simulation.oracle.naive_limits import NaiveLimits
 from raftbook.vocabulary.commands import FROZEN_FIELDS, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import (
@@ -172,6 +173,11 @@ class NaiveOrder:
         return None if self.display_quantity is None else min(self.display_quantity, self.leaves_quantity)
 
     @property
+    def allowance_held(self) -> int:
+        """What a live iceberg holds of its account's allowance (rule 60)."""
+        return 0 if self.display_quantity is None else (self.quantity - 1) // self.display_quantity
+
+    @property
     def limit(self) -> int:
         """The price of an order that has one, as every order has that rests while the instrument is trading."""
         assert self.price is not None
@@ -327,12 +333,16 @@ class NaiveRecords(ABC):
         self.touched: set[str] = set()
         self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
         self.work_limits = WorkLimits()
+        self.account_limits = NaiveLimits()
         self.looks = 0
         self.expired_until = 0
 
     @property
     def limits(self) -> WorkLimits:
-        return self.work_limits if self.feature_level >= 5 else NO_WORK_LIMITS
+        """Those of this feature level. Only level 5 limits the matches and the events of a command."""
+        if self.feature_level >= 6:
+            return self.work_limits._replace(matches=LARGEST, command_events=LARGEST)
+        return self.work_limits if self.feature_level == 5 else NO_WORK_LIMITS
 
     @property
     def room(self) -> int:

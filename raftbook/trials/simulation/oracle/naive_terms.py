@@ -64,6 +64,10 @@ def judge_new_order(
         may_wait = command.time_in_force is not TimeInForce.FOK and not command.post_only and not costs_what_it_finds
         sells_for_amount = is_backed_market and command.proceeds is not None
         refuse_unless(may_wait and command.peg is None and not sells_for_amount, Reason.INSTRUMENT_IN_AUCTION)
+    searches_for_amount = is_backed_market and (command.side is Side.BUY or command.proceeds is not None)
+    if searches_for_amount or command.time_in_force is TimeInForce.FOK:
+        limits, account = records.account_limits, command.account
+        refuse_unless(limits.used(account, records.time) <= limits.allowance(account), Reason.TOO_MANY_MATCHES)
     _refuse_bad_shape(book.instrument, command, is_exit=is_exit)
     if book.instrument.self_trades is SelfTrades.FORBIDDEN:
         refuse_unless(command.self_trade_prevention is not SelfTradePrevention.NONE, Reason.INVALID_ORDER)
@@ -270,7 +274,7 @@ def _refuse_bad_terms(
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
     arrives_later = order.status is not OrderStatus.OPEN
-    may_wait = arrives_later or order.may_rest or not is_trading
+    may_wait = _could_wait(book, order)
     if order.display_quantity is not None:
         refuse_unless(quantity <= MOST_TIPS * order.display_quantity, Reason.DISPLAY_QUANTITY_TOO_SMALL)
     refuse_unless(order.largest_notional() <= LARGEST, Reason.OUT_OF_RANGE)
@@ -293,6 +297,36 @@ def _refuse_bad_terms(
         refuse_unless(trailing_count < records.limits.trailing_stops, Reason.TOO_MANY_OPEN_ORDERS)
     if order.command.post_only and is_trading and not arrives_later:
         refuse_unless(not book.makers_for(order), Reason.POST_ONLY_WOULD_TRADE)
+
+
+def _could_wait(book: NaiveBook, order: NaiveOrder) -> bool:
+    return order.status is not OrderStatus.OPEN or order.may_rest or book.status is not TradingStatus.TRADING
+
+
+def refuse_beyond_limits(records: FundedRecords, orders: list[NaiveOrder]) -> None:
+    """Checks a new order or list against the limits of its account (rules 59 and 60)."""
+    account = orders[0].command.account
+    most = records.account_limits.max_open_orders(account)
+    if most and (len(orders) > 1 or _could_wait(records.book_of(orders[0]), orders[0])):
+        refuse_unless(len(records.live(account)) + len(orders) <= most, Reason.TOO_MANY_OPEN_ORDERS)
+    if any(order.display_quantity is not None for order in orders):
+        _refuse_beyond_allowance(records, orders)
+
+
+def refuse_more_tips(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveOrder]) -> None:
+    """Checks a replace against the allowance. `changes` has each order as it is, and as it would be."""
+    for order, wanted in changes.items():
+        has_smaller_tip = (wanted.display_quantity or LARGEST) < (order.display_quantity or LARGEST)
+        if wanted.allowance_held > 0 and (wanted.quantity > order.quantity or has_smaller_tip):
+            _refuse_beyond_allowance(records, list(changes.values()))
+
+
+def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -> None:
+    """These orders are new, or stand for the live ones that have their ids."""
+    limits, account = records.account_limits, orders[0].command.account
+    by_id = {order.order_id: order for order in records.live(account) + orders}
+    needed = sum(order.allowance_held for order in by_id.values()) + limits.used(account, records.time)
+    refuse_unless(not limits.allowance(account) or needed <= limits.allowance(account), Reason.TOO_MANY_OPEN_ORDERS)
 
 
 def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:

@@ -1,0 +1,48 @@
+"""The naive engine's limits of accounts, and what each account has used of its allowance (rules 58 to 60)."""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from math import ceil
+
+from raftbook.vocabulary.commands import SetAccountLimits
+from raftbook.vocabulary.types import MAX_INTEGER
+
+
+class NaiveLimits:
+    """`named` has the limits that commands have set, by account. The venue's are under None.
+
+    `used_until` is the time U of rule 60, by account.
+    """
+
+    def __init__(self) -> None:
+        self.named: dict[str | None, dict[str, int]] = {}
+        self.used_until: dict[str, int] = {}
+
+    def change(self, command: SetAccountLimits) -> None:
+        limits = {"max_open_orders": command.max_open_orders, "allowance": command.allowance}
+        named = {name: limit for name, limit in limits.items() if limit is not None}
+        if named:
+            self.named.setdefault(command.account, {}).update(named)
+        elif command.account is not None:
+            self.named.pop(command.account, None)
+        self.used_until = {name: time for name, time in self.used_until.items() if command.account not in (None, name)}
+
+    def _limit(self, account: str | None, name: str) -> int:
+        return (self.named.get(None, {}) | self.named.get(account, {})).get(name, 0)
+
+    def max_open_orders(self, account: str | None) -> int:
+        """0 means no limit."""
+        return self._limit(account, "max_open_orders")
+
+    def allowance(self, account: str | None) -> int:
+        """0 means no limit."""
+        return self._limit(account, "allowance")
+
+    def use(self, account: str, looks: int, time: int) -> None:
+        if allowance := self.allowance(account):
+            until = max(self.used_until.get(account, 0), time) + looks * 10**8 // allowance
+            self.used_until[account] = min(until, MAX_INTEGER)
+
+    def used(self, account: str, time: int) -> int:
+        return max(0, ceil(Fraction((self.used_until.get(account, 0) - time) * self.allowance(account), 10**10)))
