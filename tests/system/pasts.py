@@ -34,7 +34,8 @@ def assert_equal(found: dict[str, dict[str, Any]], *, is_complete: bool = True) 
         trade_ids = [trade["trade_id"] for trade in past["trades"]]
         assert trade_ids == [*range(1 if is_complete else trade_ids[0], trade_ids[-1] + 1)]
         assert len(trade_ids) > 50
-        assert [sum(candle["trade_count"] for candle in candles) for candles in past["candles"]] == [len(trade_ids)] * 2
+        of_acme = sum(trade["symbol"] == "ACME" for trade in past["trades"])
+        assert [sum(candle["trade_count"] for candle in candles) for candles in past["candles"]] == [of_acme] * 2
     if is_complete:
         assert complete_from == 0
         assert all(other == first for other in others)
