@@ -28,6 +28,7 @@ from raftbook.vocabulary.commands import (
     Command,
     NewList,
     NewOrder,
+    SetAccountLimits,
     Tick,
 )
 from raftbook.vocabulary.execution import Execution
@@ -43,6 +44,9 @@ LINKED_SHARE: Final = 0.3
 FIRST_SEED_WITH_VENUE: Final = FIRST_SEED_WITH_FIX
 VENUE_SHARE: Final = 0.4
 """Of commands about schedules and contracts, as soon as the client's node has the feature level for them."""
+FIRST_SEED_WITH_LIMITS: Final = 7_001
+LIMITS_SHARE: Final = 0.03
+"""Of commands that set limits of accounts, as soon as the client's node has the feature level for them."""
 
 ANSWER_DELAY_S: Final = (0.0001, 0.001)
 PATIENCE_S: Final = 1.5
@@ -112,6 +116,9 @@ class SimulatedClient:
         exchange, seed = self._node.state.exchange, self._cluster.seed
         has_lists = exchange.feature_level >= FIRST_LEVELS[NewList] and seed >= FIRST_SEED_WITH_LISTS
         has_venue = exchange.feature_level >= VENUE_LEVEL and seed >= FIRST_SEED_WITH_VENUE
+        has_limits = exchange.feature_level >= FIRST_LEVELS[SetAccountLimits] and seed >= FIRST_SEED_WITH_LIMITS
+        if has_limits and self._random.random() < LIMITS_SHARE:
+            return self._limits()
         if has_venue and self._random.random() < VENUE_SHARE:
             command = self._venue.command(exchange.statuses)
         elif has_lists and self._random.random() < LINKED_SHARE:
@@ -121,6 +128,11 @@ class SimulatedClient:
         if self._sets_not_after and isinstance(command, NewOrder | NewList):
             return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)
         return command
+
+    def _limits(self) -> SetAccountLimits:
+        """Limits for the venue or for this client. Most are so small that orders are refused."""
+        choice = self._random.choice
+        return SetAccountLimits(choice((None, self.name)), choice((None, 0, 5, 20)), choice((None, 0, 1, 1, 10)))
 
     def _send(self, request: _Request) -> None:
         """Sends the commands without a definite answer to the current node."""

@@ -99,6 +99,8 @@ class Nemesis:
             "another release": Fault(2, self._install),
             "raise the level": Fault(2, lambda: self._enter(RaiseLevel(NEWEST_LEVEL))),
         }
+        if cluster.settings.earlier_level == NEWEST_LEVEL - 1:
+            menu["upgrade"] = Fault(20, self._upgrade, always=True)
         self._menu = {
             name: fault._replace(weight=fault.weight * self._random.choice((0.5, 1, 2)))
             for name, fault in menu.items()
@@ -417,8 +419,19 @@ class Nemesis:
         node = self._node()
         if node.is_running:
             node.kill()
-        node.newest_level = self._random.choice((1, NEWEST_LEVEL))
+        node.newest_level = self._random.choice((self._cluster.settings.earlier_level, NEWEST_LEVEL))
         self.bring_back(node)
+        return True
+
+    def _upgrade(self) -> bool:
+        """One step of a rolling upgrade: the next node gets this release. After the last, the level is raised."""
+        nodes = self._cluster.nodes.values()
+        node = next((node for node in nodes if node.newest_level < NEWEST_LEVEL), None)
+        if node is None:
+            is_raised = any(node.state.exchange.feature_level == NEWEST_LEVEL for node in self._cluster.running)
+            return not is_raised and self._enter(RaiseLevel(NEWEST_LEVEL))
+        node.newest_level = NEWEST_LEVEL
+        self._restart(node)
         return True
 
     # The rest.

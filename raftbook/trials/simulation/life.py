@@ -16,7 +16,7 @@ from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.member.gossip import REPEAT_AFTER_S, SPREAD_AFTER_S
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.sequencer import SequencerLimits
-from raftbook.trials.simulation.clients import SimulatedClient, hand_in
+from raftbook.trials.simulation.clients import FIRST_SEED_WITH_LIMITS, SimulatedClient, hand_in
 from raftbook.trials.simulation.faults import Nemesis, add_node
 from raftbook.trials.simulation.fix_clients import CROWDED_ORDERS_KEPT, finish, fix_clients, is_crowded
 from raftbook.trials.simulation.workload import OrderFlow
@@ -25,8 +25,8 @@ from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
 from raftbook.trials.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
 from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import CancelAll
-from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT
+from raftbook.vocabulary.commands import CancelAll, SetAccountLimits
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 
 DEFAULT_STEPS: Final = 150
 CONVERGENCE_S: Final = 20.0
@@ -134,6 +134,15 @@ def draw_writing(seed: int, settings: ClusterSettings) -> ClusterSettings:
     )
 
 
+def draw_founding(seed: int, settings: ClusterSettings) -> ClusterSettings:
+    """Most lives with limits of accounts begin with small ones. Every fourth begins with the previous release."""
+    if seed < FIRST_SEED_WITH_LIMITS:
+        return settings
+    if seed % 4:
+        return settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 30, 10)),))
+    return settings._replace(earlier_releases=settings.member_count, earlier_level=NEWEST_LEVEL - 1)
+
+
 def draw_exotic_share(seed: int) -> float:
     """The share of commands for other things than limit and market orders. If it is 0, nothing expires."""
     return random.Random(f"{seed}/orders").choice((0.0, 0.2, 0.5, 0.8))  # noqa: S311 (repeatable numbers are wanted)
@@ -147,7 +156,8 @@ def live(
     Raises:
         AssertionError: a promise was broken (InvariantError), or the code's own assertion failed.
     """
-    with SimulatedCluster(seed=seed, settings=draw_writing(seed, draw_settings(seed, member_count))) as cluster:
+    settings = draw_founding(seed, draw_writing(seed, draw_settings(seed, member_count)))
+    with SimulatedCluster(seed=seed, settings=settings) as cluster:
         cluster.story = story
         random_source, exotic_share = cluster.random, draw_exotic_share(seed)
         nemesis = Nemesis(cluster, exotic_share)

@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 
 from raftbook.trials.simulation.accidents import live_with_accidents
-from raftbook.trials.simulation.clients import FIRST_SEED_WITH_LISTS
+from raftbook.trials.simulation.clients import FIRST_SEED_WITH_LIMITS, FIRST_SEED_WITH_LISTS
 from raftbook.trials.simulation.fix_clients import FIRST_CROWDED_SEED, FIRST_SEED_WITH_FIX, IDLE_SESSIONS
 from raftbook.trials.simulation.life import CONVERGENCE_S, live
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.effort import tries
 
 PROJECT_ROOT = Path(__file__).resolve().parents[3]
@@ -48,6 +49,19 @@ def test_fix_clients_lose_no_report_among_idle_sessions_sweeps_and_late_reads():
     outcomes = [live(FIRST_CROWDED_SEED + 2 * number, steps=STEPS) for number in range(1, 1 + tries(2))]
     events = sum((outcome.events for outcome in outcomes), Counter())
     assert min(events["session_changed"], events["trade"]) > IDLE_SESSIONS, events
+
+
+def test_it_holds_for_limits_of_accounts_too():
+    outcomes = [live(FIRST_SEED_WITH_LIMITS + 8 + 4 * number, steps=STEPS) for number in range(tries(2))]
+    events = sum((outcome.events for outcome in outcomes), Counter())
+    assert events["account_limits_changed"] > len(outcomes), events
+    assert events["list_rejected: too_many_open_orders"] > 0, events
+
+
+def test_it_holds_through_a_rolling_upgrade():
+    events = live(FIRST_SEED_WITH_LIMITS + 27, steps=80).events
+    for name in (f"level_raised: {NEWEST_LEVEL - 1}", f"level_raised: {NEWEST_LEVEL}", "account_limits_changed"):
+        assert events[name] > 0, f"{name}: {events}"
 
 
 def test_a_leader_with_little_room_takes_a_flood_in_rounds():

@@ -74,8 +74,9 @@ class Invariants:
         self._taken: dict[tuple[str, int], bytes] = {}
         """By (origin, sequence), each command that an intake took."""
         founding, founders = cluster.settings.founding_commands, cluster.settings.founders
-        raise_level = encode_command(RaiseLevel(NEWEST_LEVEL))
-        self._configurations = [(raise_level, *founders, *founding), (*founding, *founders)]
+        raises = [encode_command(RaiseLevel(level)) for level in (cluster.settings.earlier_level, NEWEST_LEVEL)]
+        after_raise = (*founders, *founding, *cluster.settings.founding_limits)
+        self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
         self._highest_term = 0
         self._committed_index = 0

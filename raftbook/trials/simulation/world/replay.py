@@ -22,6 +22,7 @@ from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary import decode_entry
+from raftbook.vocabulary.events import LevelEvent
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import TAPE_LEVEL
 
@@ -111,6 +112,8 @@ def _without_words(execution: Execution) -> Execution:
 
 def _name(event: Event) -> str:
     reason = getattr(event, "reason", None)
+    if isinstance(event, LevelEvent):
+        return f"{event.kind.label}: {event.level}"
     return event.kind.label if reason is None else f"{event.kind.label}: {reason}"
 
 
@@ -122,5 +125,7 @@ def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
         require(exchange.level3(symbol) == book.level3(), f"serial execution ends with another book of {symbol}")
     orders = naive.all_orders(open_only=False)
     require(exchange.orders(open_only=False) == orders, "serial execution ends with other orders")
+    usages = exchange.usages()
+    require(usages == [naive.usage(one.account) for one in usages], "serial execution ends with other limits or usage")
     require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
     require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")
