@@ -180,7 +180,7 @@ def test_a_lie_is_seen(cluster, lie, seen):
 
 @pytest.mark.interpreted
 def test_a_fault_that_all_engines_share_is_seen_by_the_naive_one(cluster, monkeypatch):
-    monkeypatch.setattr(matching, "_why_it_cannot_fill", lambda *_: None)
+    monkeypatch.setattr(matching, "_can_fill", lambda *_: True)
     execute(cluster, cluster.running[0], limit("alice", "fok", Side.BUY, 100, 9, TimeInForce.FOK))
     cluster.settle()
     with pytest.raises(InvariantError, match="serial execution has another result"):
