@@ -36,6 +36,7 @@ from raftbook.engine import (
     ReplaceOrder,
     Run,
     SelfTradePrevention,
+    SetAccountLimits,
     SetStatus,
     Side,
     Tick,
@@ -353,6 +354,32 @@ def test_both_meet_the_limits_of_work_alike(level, names):
 @pytest.mark.parametrize("seed", range(2, 2 + tries(10)))
 def test_both_meet_the_limits_of_work_alike_in_life_after_life(life, seed):
     assert life(seed, tight=True).commands >= COMMANDS_PER_LIFE
+
+
+@pytest.mark.parametrize("seed", seeds(10, quick=2, first=1))
+def test_both_count_the_same_looks_where_the_notional_of_a_fok_order_nears_64_bits(seed):
+    choice, both, one = random.Random(seed).choice, SideBySide(CLOSED_ORDERS_KEPT), Number(1, 0)
+    instrument = AddInstrument("ACME", 0, 0, one, one, market_protection=Number(60, 0) if seed % 2 else None)
+    both.apply(0, (RaiseLevel(6), instrument, SetAccountLimits(allowance=1_000)))
+    for number in range(40):
+        makers_side, takers_side = choice(((Side.BUY, Side.SELL), (Side.SELL, Side.BUY)))
+        maker = NewOrder("ACME", "alice", "", makers_side, OrderType.LIMIT, TimeInForce.GTC, one, one)
+        makers = [
+            maker._replace(
+                account=choice(("alice", "alice", "alice", "bob")),
+                client_order_id=f"m{number}-{place}",
+                price=Number(choice((3, 4, 5, 6)), 0),
+                quantity=Number(choice((2**58, 2**59, 2**60)), 0),
+                display_quantity=choice((None, Number(2**57, 0))),
+            )
+            for place in range(6)
+        ]
+        price = choice((None, None, Number(3, 0), Number(4, 0)))
+        order_type = OrderType.MARKET if price is None else OrderType.LIMIT
+        quantity, mode = Number(choice((2, 3, 4, 5, 7)) * 2**59, 0), choice(tuple(SelfTradePrevention))
+        taker = NewOrder("ACME", "bob", f"t{number}", takers_side, order_type, TimeInForce.FOK, price, quantity)
+        both.apply(0, (*makers, taker._replace(self_trade_prevention=mode), CancelAll("alice"), CancelAll("bob")))
+    assert min(both.reached["order_canceled: fok"], both.reached["trade"]) > 5
 
 
 @pytest.mark.interpreted
