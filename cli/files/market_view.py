@@ -20,6 +20,7 @@ from raftbook.vocabulary.fields import Amount, Word
 from raftbook.vocabulary.records import AccountRecord, Instrument
 from raftbook.vocabulary.snapshot_rows import OrderRow
 from raftbook.vocabulary.types import (
+    ACCOUNT_LIMITS_LEVEL,
     FEE_DECIMALS,
     HUNDRED_PERCENT,
     NEWEST_LEVEL,
@@ -48,7 +49,7 @@ class MarketView(NamedTuple):
 
     `books` holds level 3 books by symbol. `last_prices` holds the symbols that have traded. `orders` holds the orders,
     in every status, of the accounts that the commands name. `accounts` are these accounts. If money is concerned,
-    `balances` and `positions` are theirs.
+    `balances` and `positions` are theirs. `limits` has the fields of `set_account_limits` for the venue and for them.
 
     No document shows whether an exit was entered without a quantity. So it counts as such if the commands enter it so.
     `unsized_exits` has the accounts and client order ids of these.
@@ -64,6 +65,7 @@ class MarketView(NamedTuple):
     feature_level: int = 1
     unsized_exits: Collection[tuple[str, str]] = ()
     positions: Sequence[Mapping[str, Any]] = ()
+    limits: Sequence[Mapping[str, Any]] = ()
 
     @property
     def log_index(self) -> int:
@@ -83,7 +85,8 @@ def _of_one_shard(
             "through a gateway, --dry-run can try only orders of one shard without money; give --url of a node of the "
             "shard"
         )
-    return shards[0]["cluster"] or {}, [{name: one[name] for name in one if name != "shard"} for one in own]
+    cluster = {**(shards[0]["cluster"] or {}), "shard": shards[0]["shard"]}
+    return cluster, [{name: one[name] for name in one if name != "shard"} for one in own]
 
 
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
@@ -119,6 +122,8 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
             if order.quantity == NO_QUANTITY
         },
     )
+    if view.feature_level >= ACCOUNT_LIMITS_LEVEL:
+        view = view._replace(limits=await _limits_of(client, cluster, sorted(accounts)))
     if is_gateway or view.feature_level < _ACCOUNTS_LEVEL:
         return view
     view = view._replace(accounts=[await client.account(account) for account in sorted(accounts)])
@@ -131,6 +136,14 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         assets=await client.assets(),
         balances=[balance for account in sorted(accounts) for balance in await client.balances(account=account)],
     )
+
+
+async def _limits_of(
+    client: RaftbookClient, cluster: Mapping[str, Any], accounts: Iterable[str]
+) -> list[Mapping[str, Any]]:
+    usages: list[Mapping[str, Any]] = [usage for account in accounts for usage in await client.usage(account=account)]
+    own = [usage for usage in usages if usage.get("shard") == cluster.get("shard")]
+    return [cluster["account_limits"], *({name: one[name] for name in ("account", *one["own_limits"])} for one in own)]
 
 
 # ---------------------------------------------------------------- the local exchange
@@ -150,6 +163,7 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
             for one in view.instruments
             if "schedule" in one
         ),
+        *(command_from_fields("set_account_limits", one) for one in view.limits),
     )
     execute(exchange, *additions, timestamp=now)
     _give_money(exchange, view)

@@ -83,6 +83,21 @@ def test_an_empty_name_does_not_mean_the_venue() -> None:
         assert limits_at(url) == {None: (0, 10_000)}
 
 
+def test_a_dry_run_knows_the_limits() -> None:
+    limits = SetAccountLimits(None, 2, 10), SetAccountLimits("bob", 3)
+    iceberg = orders("carol", 1, quantity="8", display_quantity="1")
+    with served_node(*orders("alice", 2), *orders("bob", 2), *iceberg, limits=limits) as url:
+        line = "submit --dry-run --symbol ACME --side buy --price 1 --quantity 5 --display-quantity 1 --account"
+        outcomes = [json.loads(run(url, f"{line} {account}").stdout) for account in ("alice", "bob", "carol")]
+    assert [outcome.get("reason") for outcome in outcomes] == ["too_many_open_orders", None, "too_many_open_orders"]
+
+
+def test_raftbook_match_has_no_limits() -> None:
+    lines = "\n".join(map(json.dumps, orders("alice", 102, quantity="100", display_quantity="1")))
+    result = CliRunner().invoke(app, "match --instrument ACME:0.01:1", input=lines)
+    assert (result.exit_code, result.stdout.count("order_accepted")) == (0, 102), result.stderr
+
+
 def test_a_trader_reads_only_its_own_and_sets_none() -> None:
     with served_node(creation_of(ALICE, "alice"), *orders("bob", 1), admin=ADMIN) as url:
         assert limits_at(url, ALICE) == {None: (10_000, 10_000), "alice": (10_000, 10_000)}

@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 from rich.console import Console
 
+from cli.commands.operating.cluster import advice
 from cli.display import render
 from cli.display.tables import FittingTable, utc_time
 from raftbook.client.verification import NodeDigests, judge
@@ -319,6 +320,11 @@ def test_a_time_is_shown_in_utc_without_loss():
 def test_two_releases_with_the_same_version_are_told_apart():
     nodes = [{"release": "0.3.0", "newest_level": 4}, {"release": "0.3.0", "newest_level": 5}, {"release": None}]
     assert [render.release_text(node) for node in nodes] == ["0.3.0 (level 4)", "0.3.0 (level 5)", ""]
+    nodes = [{**node, "id": f"n{number}", "reachable": True} for number, node in enumerate(nodes, 1)]
+    cluster = {"quorum": True, "leader": "n1", "feature_level": 4}
+    (sentence,) = advice({**cluster, "nodes": nodes}, {})
+    assert "n1 runs 0.3.0 (level 4), n2 runs 0.3.0 (level 5);" in sentence
+    assert advice({**cluster, "nodes": nodes[:1]}, {}) == []
 
 
 def test_a_cluster_without_a_quorum_says_so_and_shows_what_is_not_known_as_empty():

@@ -244,7 +244,7 @@ def show(
 @options.grouped
 def limits(
     *,
-    account: str | None = typer.Argument(None, metavar="[ACCOUNT]", help="Only this account, such as alice."),
+    account: str | None = typer.Argument(None, metavar="ACCOUNT", help="Only this account, such as alice."),
     venue: bool = options.flag("--venue", "Set the limits of every account that has none of its own."),
     max_open_orders: int | None = options.number(
         "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0

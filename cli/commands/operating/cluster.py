@@ -17,7 +17,7 @@ from cli.common.diagnosis import about_settings, no_quorum, reasons_of_absence, 
 from cli.common.notes import collect, print_note
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result
-from cli.display.render import clusters_view, history_text
+from cli.display.render import clusters_view, history_text, release_text
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.vocabulary.types import Reason
 
@@ -130,6 +130,10 @@ def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
         )
     if cluster.get("next_vote"):
         sentences.append(cluster["next_vote"])
+    releases = {node["id"]: release_text(node) for node in cluster["nodes"] if node.get("release")}
+    if len(set(releases.values())) > 1:
+        which = ", ".join(f"{node_id} runs {release}" for node_id, release in releases.items())
+        sentences.append(f"the releases differ: {which}; install the same one on all nodes, one after the other")
     level, newest = cluster.get("feature_level") or 1, min(node.get("newest_level") or 1 for node in cluster["nodes"])
     if level < newest and cluster["leader"] is not None:
         sentences.append(
