@@ -110,6 +110,8 @@ __all__ = [
     "Timetable",
     "Top",
     "Trade",
+    "Usage",
+    "VenueLimits",
     "Verification",
     "connect",
 ]

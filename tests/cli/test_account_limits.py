@@ -94,7 +94,7 @@ def test_a_dry_run_knows_the_limits() -> None:
 
 def test_raftbook_match_has_no_limits() -> None:
     lines = "\n".join(map(json.dumps, orders("alice", 102, quantity="100", display_quantity="1")))
-    result = CliRunner().invoke(app, "match --instrument ACME:0.01:1", input=lines)
+    result = CliRunner().invoke(app, "match --instrument ACME,price_decimals=2,quantity_decimals=0", input=lines)
     assert (result.exit_code, result.stdout.count("order_accepted")) == (0, 102), result.stderr
 
 
