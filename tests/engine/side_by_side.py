@@ -128,7 +128,8 @@ class SideBySide:
         books = naive.books
         _assert_equal("log index", exchange.log_index, naive.log_index)
         _assert_equal("time", exchange.time, naive.time)
-        _assert_equal("next expiry", exchange.next_expiry, naive.next_expiry)
+        due = exchange.next_expiry  # It has passed if a session waits to be forgotten (rule 42).
+        _assert_equal("next expiry", None if due is None else max(due, exchange.time), naive.next_expiry)
         _assert_equal("instruments", [*exchange.instruments.values()], [book.instrument for book in books.values()])
         _assert_equal("statuses", exchange.statuses, {symbol: book.status for symbol, book in books.items()})
         for symbol, book in books.items():

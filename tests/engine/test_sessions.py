@@ -242,6 +242,7 @@ def test_an_entry_forgets_sessions_until_many_reports_are_gone():
     for left in ([6], []):
         crowd.apply()
         assert crowd.counts() == left
+        crowd.both.assert_equal_state()
 
 
 def test_a_mass_cancel_may_have_any_name_and_leaves_it_free():
