@@ -7,7 +7,7 @@ import json
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
-from itertools import count
+from itertools import count, cycle, islice
 from typing import Any, Final
 
 from raftbook.client.arguments import as_document
@@ -16,9 +16,11 @@ from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     CancelAll,
+    ClearBook,
     Command,
     Deposit,
     NewOrder,
+    SetAccountLimits,
     SetAccountStatus,
     SetStatus,
     Uncross,
@@ -43,7 +45,7 @@ from raftbook_bench.kit.large_requests import (
     subscribe,
 )
 from raftbook_bench.kit.load import http_request
-from raftbook_bench.kit.measurement import Bench, Measurement, cancel, limit, market, milliseconds
+from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, cancel, limit, market, milliseconds
 from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, one_node, spot_market
 
 BATCH: Final = 10_000
@@ -56,18 +58,24 @@ FEW: Final = 100
 """Orders in the small book."""
 TIPS: Final = 100
 """The most that an iceberg may have."""
+ACCOUNT_LIMIT: Final = 10_000
+"""The open orders and the allowance of an account, as in a venue that requires keys."""
+CRASH_STOPS: Final = 5_000
+EXPIRING: Final = 200_000
 LOWEST: Final = 1_000
 """The price of the best resting order."""
-STEPS: Final = 32
+STEPS: Final = 36
 PAYOUT: Final = "the payout of a contract"
 LONE_PAYOUT: Final = f"{PAYOUT}, at a single node"
 SMALL: Final = {"symbol": "ACME", "account": "small", "side": "buy", "price": "1", "quantity": "1"}
-_ACCOUNTS: Final = ("large", "small", "other", "taker")
+_ACCOUNTS: Final = ("large", "small", "other", "taker", "piler")
 _HOW: Final = (
     "Meanwhile another client reads at each node, and sends orders to the leader, again and again. "
     "Work: processor time of a node"
 )
 _LOOK_AGAIN_S: Final = 0.02
+_OTHER_ADDRESS: Final = "127.0.0.2"
+"""Without keys, a node tells clients apart by their addresses. Nobody overtakes a batch of the same client."""
 
 Step = Callable[[], Awaitable[object]]
 
@@ -89,9 +97,11 @@ async def measure_neighbours(bench: Bench) -> list[Measurement]:
     async with spot_market(bench.folder / "neighbours", "ACME", _ACCOUNTS, has_fix=True) as cluster:
         venue = _Venue(bench, cluster)
         await venue.find_leader()
+        large_books = [SetAccountLimits(account, max_open_orders=0) for account in ("large", "other")]
+        await venue.send([SetAccountLimits(None, ACCOUNT_LIMIT, ACCOUNT_LIMIT), *large_books])
         await venue.add_book("FEW", FEW, account="other")
         await venue.add_book("BIG", bench.resting_orders)
-        for steps in (_reads, _refusals, _trades, _endings):
+        for steps in (_reads, _refusals, _batches, _cascades, _trades, _endings):
             await steps(venue)
         await _payout(venue, PAYOUT)
     async with one_node(bench.folder / "payout") as cluster:
@@ -184,9 +194,8 @@ async def _refusals(venue: _Venue) -> None:
         venue.measured.append(Measurement(f"the cost of {name}", how, figures))
 
 
-async def _trades(venue: _Venue) -> None:
-    """Leaves no order in the large book."""
-    resting, size = venue.resting, min(venue.resting, BATCH)
+async def _batches(venue: _Venue) -> None:
+    size = min(venue.resting, BATCH)
     added = [limit(next(venue.numbers), Side.BUY, 1, 1, "large", symbol="BIG") for _ in range(size)]
     await venue.measure("a full batch of orders", f"{size:,} of them", partial(venue.send, added))
     first = json.loads(await venue.send([CancelAll("small")]))[0]
@@ -195,13 +204,58 @@ async def _trades(venue: _Venue) -> None:
     await venue.measure("the reports of a full batch", f"{ABREAST} at a time", reports)
     await venue.measure("a full batch of cancels", f"{size:,} of them", partial(venue.send, [*map(cancel, added)]))
 
-    icebergs = min(2_000, resting // 50)
-    await venue.add_book("ICE", icebergs, TIPS, display_quantity=Number(1, 0))
-    for name, symbol, quantity in (("icebergs", "ICE", icebergs * TIPS), ("a tenth of the book", "BIG", resting // 10)):
-        sweep = market(next(venue.numbers), Side.BUY, quantity, symbol=symbol)
-        how = f"It asks for {quantity:,} trades"
-        await venue.measure(f"an order that takes {name}", how, partial(venue.send, [sweep], b'"trade"'))
-    await venue.send([CancelAll("large", "ICE")])
+    async def without_waiting(commands: list[Command]) -> None:
+        async with connected(venue.address, source=_OTHER_ADDRESS) as (reader, writer):
+            writer.write(http_request("POST", "/v1/commands?wait=pending", [*map(as_document, commands)]))
+            status, body = await http_answer(reader)
+        if status != 202:
+            raise BenchmarkFailedError(f"a batch was answered with {status}, {body[:600]!r}")
+        await ask(venue.address, "GET", "/v1/book/ACME?depth=1&consistency=linearizable&wait_s=60")
+
+    for name, account in (("trades", "taker"), ("refused orders", "penniless")):
+        sides = islice(cycle((Side.BUY, Side.SELL)), size)
+        orders = [limit(next(venue.numbers), side, 2, 1, account, symbol="BIG") for side in sides]
+        how = f"{size:,} orders, until all are executed"
+        await venue.measure(f"a full batch of {name}, answered with pending", how, partial(without_waiting, orders))
+
+
+async def _cascades(venue: _Venue) -> None:
+    """One small order triggers many stops."""
+
+    def stop(symbol: str, account: str, side: Side, price: int, quantity: int) -> Command:
+        order = market(next(venue.numbers), side, quantity, account, symbol=symbol)
+        return order._replace(order_type=OrderType.STOP, stop_price=Number(price, 0))
+
+    most = min(venue.resting, ACCOUNT_LIMIT)
+    icebergs = most // TIPS
+    await venue.add_book("PILE", icebergs, TIPS, "piler", display_quantity=Number(1, 0))
+    stops = [stop("PILE", "piler", Side.BUY, LOWEST, 1) for _ in range(most - icebergs)]
+    await venue.send(stops)
+    first = market(next(venue.numbers), Side.BUY, icebergs, "piler", symbol="PILE")
+    how = f"Its {len(stops):,} stops trade with its {icebergs * TIPS:,} tips of icebergs"
+    await venue.measure("all that one account may pile up", how, partial(venue.end, "PILE", first))
+
+    holders = [f"holder{number}" for number in range(min(venue.resting, CRASH_STOPS))]
+    top = LOWEST + len(holders)
+    await venue.add_book("CRASH", 0)
+    await venue.send([Deposit(holder, "COIN", Number(1, 0), "stake") for holder in holders])
+    await venue.send(
+        [limit(next(venue.numbers), Side.BUY, top - at, 1, "other", symbol="CRASH") for at in range(top - LOWEST + 1)]
+    )
+    await venue.send([stop("CRASH", holder, Side.SELL, top - at, 1) for at, holder in enumerate(holders)])
+    sale = market(next(venue.numbers), Side.SELL, 1, symbol="CRASH")
+    how = f"{len(holders):,} stops of as many accounts trigger each other"
+    await venue.measure("a crash", how, partial(venue.send, [sale], b'"order_triggered"'))
+    if await venue.resting_in("CRASH"):
+        raise BenchmarkFailedError("some stops of the crash have not traded")
+
+
+async def _trades(venue: _Venue) -> None:
+    """Leaves no order in the large book."""
+    resting = venue.resting
+    sweep = market(next(venue.numbers), Side.BUY, resting // 10, symbol="BIG")
+    how = f"It makes {resting // 10:,} trades"
+    await venue.measure("an order that takes a tenth of the book", how, partial(venue.send, [sweep], b'"trade"'))
 
     left, top = await venue.resting_in("BIG"), LOWEST + resting
     crossing = limit(next(venue.numbers), Side.BUY, top, left, "taker", symbol="BIG")
@@ -229,6 +283,7 @@ async def _endings(venue: _Venue) -> None:
     """Each fills a book, and ends all its orders."""
     steps: dict[str, tuple[str, Command]] = {
         "the cancel of all orders": ("CANCEL", CancelAll("large")),
+        "the clearing of a book": ("CLEAR", ClearBook("CLEAR")),
         "the end of an instrument": ("END", SetStatus("END", TradingStatus.ENDED)),
         "the block of an account": ("BLOCK", SetAccountStatus("large", AccountStatus.BLOCKED)),
     }
@@ -246,10 +301,11 @@ async def _endings(venue: _Venue) -> None:
     for name, (symbol, command) in steps.items():
         await venue.add_book(symbol, venue.resting)
         await venue.measure(name, "Until the book is empty", partial(venue.end, symbol, command))
-    expiry_ns = time.time_ns() + int(1e9 * (1.5 * venue.longest_fill_s + 1))
-    await venue.add_book("EXPIRE", venue.resting, account="other", time_in_force=TimeInForce.GTD, expire_time=expiry_ns)
+    size = max(venue.resting, min(2 * venue.resting, EXPIRING))
+    expiry_ns = time.time_ns() + int(1e9 * (1.5 * venue.longest_fill_s * size / venue.resting + 1))
+    await venue.add_book("EXPIRE", size, account="other", time_in_force=TimeInForce.GTD, expire_time=expiry_ns)
     await asyncio.sleep((expiry_ns - time.time_ns()) / 1e9 - 0.3)
-    await venue.measure("the expiry of all orders", "Until the book is empty", partial(venue.end, "EXPIRE"))
+    await venue.measure("the expiry of all orders", f"{size:,} of them, at one moment", partial(venue.end, "EXPIRE"))
 
 
 async def _payout(venue: _Venue, name: str) -> None:

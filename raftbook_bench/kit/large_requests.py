@@ -34,9 +34,10 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @contextlib.asynccontextmanager
-async def connected(address: str, greeting: bytes = b"") -> AsyncIterator[Streams]:
-    """With `greeting`, it is a WebSocket."""
-    reader, writer = await asyncio.open_connection(*address.split(":"), limit=_KEPT_BYTES)
+async def connected(address: str, greeting: bytes = b"", source: str | None = None) -> AsyncIterator[Streams]:
+    """With `greeting`, it is a WebSocket. `source` is the address that the node sees."""
+    local = None if source is None else (source, 0)
+    reader, writer = await asyncio.open_connection(*address.split(":"), limit=_KEPT_BYTES, local_addr=local)
     try:
         if greeting:
             writer.write(greeting)

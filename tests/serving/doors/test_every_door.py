@@ -164,9 +164,10 @@ async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_
 
 async def test_a_large_mass_cancel_is_one_command_and_its_answer_has_every_order(enter):
     async with enter() as (service, door):
-        await buy_behind_the_doors(service, range(300))
+        service.execute(command(op="deposit", account="alice", asset="USD", amount="1000000", reference="more"))
+        await buy_behind_the_doors(service, range(1_100))
         sequence = service.taken
-        assert (await door.cancel_all(), orders_of(service)) == (300, 0)
+        assert (await door.cancel_all(), orders_of(service)) == (1_100, 0)
         assert service.taken < sequence + 10
 
 

@@ -19,15 +19,17 @@ def fill(service):
     service.execute(*(parse_command(f"alice buy 1 SPOT @ 10 id=a{number}") for number in range(ORDERS)))
 
 
-async def test_a_client_of_binance_gets_each_order():
-    service = MemoryNode(is_upgraded=False)
-    async with open_market(service, 4) as http:
+async def test_a_client_of_binance_gets_each_order_and_each_list():
+    service = MemoryNode()
+    async with open_market(service) as http:
         fill(service)
-        singles = done(await Trader(http, service, "alice").ask("DELETE", "openOrders", symbol="SPOT"))
+        service.execute(parse_command("alice oto SPOT id=list [buy 1 @ 10, sell @ 99]"))
+        *singles, of_list = done(await Trader(http, service, "alice").ask("DELETE", "openOrders", symbol="SPOT"))
 
     assert [(one["origClientOrderId"], one["status"]) for one in singles] == [
         (f"a{number}", "CANCELED") for number in range(ORDERS)
     ]
+    assert [one["status"] for one in of_list["orderReports"]] == ["CANCELED", "CANCELED"]
     assert service.state.exchange.orders("alice") == []
 
 
