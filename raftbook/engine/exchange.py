@@ -428,8 +428,8 @@ class Exchange(State):
             run_step(self, step)
             journal.set_time(now)
         self._end_orders_due(now)
-        if (level5 := level5_of(self)) is not None:
-            level5.go_on()
+        if self.registry.level5 is not None:
+            self.registry.level5.go_on()
         forget_idle_sessions(self, self.sessions)
         return journal.event_count > 0
 
@@ -569,8 +569,7 @@ class Exchange(State):
     @property
     def has_unfinished_work(self) -> bool:
         """Whether the next entry goes on with holders to pay, or with what feature level 5 has left. O(1)."""
-        level5 = level5_of(self)
-        if level5 is not None and level5.has_unfinished_work:
+        if self.registry.level5 is not None and self.registry.level5.has_unfinished_work():
             return True
         return self.timetable.is_used and len(self.timetable.unpaid) > 0
 

@@ -35,6 +35,7 @@ from raftbook.vocabulary.fields import (
     TimeZone,
     Title,
 )
+from raftbook.vocabulary.layouts import stored
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     AccountStatus,
@@ -189,6 +190,10 @@ class NodeRecord(NamedTuple):
     invitation: Invitation | None = None
     signing_key: Annotated[PublicKey, Added(5)] | None = None
     voters_version: Annotated[Count, Added(5, is_paired=True)] | None = None
+
+    def row(self) -> tuple[object, ...]:
+        """The fields that events and files have of it."""
+        return tuple(stored(self))
 
 
 class AssetRecord(NamedTuple):

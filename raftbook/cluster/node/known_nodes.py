@@ -19,7 +19,6 @@ from raftbook.cluster.replication.network.messages import Binding
 from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk
 from raftbook.errors import ConfigError, StorageFullError
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.layouts import stored
 from raftbook.vocabulary.records import NodeRecord
 
 _NEW_FILE_NAME: Final = f"{NODES_NAME}.new"
@@ -116,7 +115,7 @@ class KeptNodes(NamedTuple):
             disk.remove(_NEW_FILE_NAME)
         try:
             disk.create(_NEW_FILE_NAME)
-            rows = stored([*self.nodes.values()])
+            rows = [node.row() for node in self.nodes.values()]
             disk.append(_NEW_FILE_NAME, msgspec.json.encode((self.log_index, rows)))
         except StorageFullError:
             return

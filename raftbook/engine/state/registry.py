@@ -82,6 +82,13 @@ class Level5Rules:
     def before_uncross(self, book: OrderBook) -> None:
         raise NotImplementedError
 
+    def has_unfinished_work(self) -> bool:
+        raise NotImplementedError
+
+    def go_on(self) -> None:
+        """Do some of that work. Call this at the start of an entry."""
+        raise NotImplementedError
+
     # These replace the functions of the same names.
 
     def prevent_self_trades_in_auction(self, order: Order, book: OrderBook) -> None:

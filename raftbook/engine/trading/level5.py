@@ -242,12 +242,10 @@ class Level5(Level5Rules):
 
     # The work that is left.
 
-    @property
     def has_unfinished_work(self) -> bool:
         return len(self.behind) > 0 or self._has_expired or self._left_over.first() is not None
 
     def go_on(self) -> None:
-        """At the start of an entry."""
         for place in sorted(self.behind):
             if self._room > 0:
                 run_due_orders(self.behind.pop(place), self._registry, self._journal)
