@@ -238,7 +238,7 @@ def test_an_entry_forgets_sessions_until_many_reports_are_gone():
     for session_id in (1, 2, 3):
         crowd.report(session_id, 6)
         crowd.apply(f"{session_id}.1 logoff")
-    crowd.time += 7 * DAY_NS
+    crowd.time += 8 * DAY_NS
     for left in ([6], []):
         crowd.apply()
         assert crowd.counts() == left
