@@ -631,13 +631,6 @@ class Exchange(State):
         registry = self.registry
         return registry.limits.usage(account, registry.accounts.get(account), max(now, self.time))
 
-    def usages(self, now: int = 0) -> list[UsageRecord]:
-        """Those of the accounts with live orders, own limits or used allowance, by name. O(accounts log accounts)."""
-        limits = self.registry.limits
-        names = [name for name, account in self.registry.accounts.items() if account.order_count > 0]
-        names += [*limits.own, *limits.in_use(max(now, self.time))]
-        return [self.usage(name, now) for name in sorted(dict.fromkeys(names))]
-
     def order(self, order_id: SupportsIndex) -> OrderState | None:
         """An open or remembered order, None if there never was one or it is forgotten. O(1)."""
         return _state_of(self.registry.orders.get(index(order_id)))

@@ -46,19 +46,6 @@ def test_a_negative_limit_is_malformed():
     assert outcome.reason is Reason.MALFORMED
 
 
-def test_usages_lists_the_accounts_that_have_something_to_show():
-    exchange = exchange_after(
-        ACME,
-        "account_limits allowance=10",
-        "account_limits own max_open_orders=5",
-        "resting buy 1 ACME @ 1 id=a",
-        "used sell 2 ACME @ 9 display=1 id=a",
-        "idle buy 2 ACME @ 9 id=a",
-    )
-    assert [usage.account for usage in exchange.usages()] == ["own", "resting", "used"]
-    assert [usage.account for usage in exchange.usages(10**9)] == ["own", "resting"]
-
-
 @pytest.mark.parametrize("seed", seeds(60, quick=10))
 def test_what_a_failed_fok_pays_does_not_tell_what_icebergs_hide(seed):
     """Two books look the same. An own order, a price band or too large a notional stops the order in one of them."""
@@ -146,7 +133,8 @@ class TestSnapshot:
     def test_it_has_the_limits_and_what_is_used(self):
         exchange = self.exchange()
         restored = copy.deepcopy(exchange)
-        assert restored.usages() == exchange.usages() == [("alice", 1, 5, 2, 1, 10, True), ("bob", 0, 5, 0, 0, 3, True)]
+        for usage in (("alice", 1, 5, 2, 1, 10, True), ("bob", 0, 5, 0, 0, 3, True)):
+            assert restored.usage(usage[0]) == exchange.usage(usage[0]) == usage
         assert restored.venue_limits == (None, 5, None)
 
     @pytest.mark.parametrize(

@@ -155,9 +155,13 @@ class Settlement:
         """The quantity that an exit can count on, before it is rounded to a lot."""
         if not self.pays_in_base(entry.side):
             return entry.leaves
+        return self.quantity_of(self.sure_to_bring(entry))
+
+    def quantity_of(self, base_amount: int) -> int:
+        """The largest quantity that is at most this amount of the base asset."""
         factor: int = self._base_factor
         divisor: int = self._base_divisor
-        return self.sure_to_bring(entry) * divisor // factor
+        return base_amount * divisor // factor
 
     def needed_by_list(self, side: i64, entry: Leg | None, others: list[Leg]) -> int:
         """What a list holds of the asset that orders of this side hold. `others` are its pair or its exits.

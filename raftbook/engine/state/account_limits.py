@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.vocabulary.records import AccountLimits, UsageRecord
-from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, TIPS_BEYOND_ALLOWANCE, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -29,10 +29,7 @@ _TOO_MANY_ORDERS: Final = Refusal(
     Reason.TOO_MANY_OPEN_ORDERS,
     "the account has as many open orders as it may have in all instruments; cancel one, or ask the operator for more",
 )
-_TOO_MANY_TIPS: Final = Refusal(
-    Reason.TOO_MANY_OPEN_ORDERS,
-    "the icebergs of this account have as many tips as they may; show more of each, cancel one, or wait some seconds",
-)
+_TOO_MANY_TIPS: Final = Refusal(Reason.TOO_MANY_OPEN_ORDERS, TIPS_BEYOND_ALLOWANCE)
 _TOO_MANY_LOOKS: Final = Refusal(
     Reason.TOO_MANY_MATCHES,
     "the account's last orders have searched the book too much; wait a second, or enter a limit order with ioc",

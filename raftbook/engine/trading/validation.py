@@ -52,6 +52,7 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.events import SET_BY_ENGINE
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.types import (
+    ACCOUNT_LIMITS_LEVEL,
     BUYING_STOPS_LEVEL,
     CLEARING_LEVEL,
     DAY_NS,
@@ -219,7 +220,19 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
         return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {settlement.quote_decimals} decimals")
     if amount > MAX_INTEGER or (buys and request.spend_decimals == BEYOND_64_BITS):
         return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
-    quantity, reason = at_market(settlement, book, request, ANY_QUANTITY, settlement.fees_of(request.account), amount)
+    # The search sees hidden quantity. So it reaches no further than the account could trade.
+    unaffordable = ANY_QUANTITY
+    is_bounded = request.feature_level >= ACCOUNT_LIMITS_LEVEL
+    if is_bounded and buys:
+        refusal = refusal_without_funds(settlement, request.known_account, BUY, amount, 0)
+        if refusal is not None:
+            return refusal
+    elif is_bounded:
+        lot: int = book.listing.lot_size
+        unaffordable = (settlement.quantity_of(free_funds(settlement, request.known_account, SELL)) // lot + 1) * lot
+    quantity, reason = at_market(settlement, book, request, unaffordable, settlement.fees_of(request.account), amount)
+    if is_bounded and not buys and quantity == unaffordable:
+        return _SELLS_MORE_THAN_FREE
     is_used_up = reason is Reason.INSUFFICIENT_FUNDS
     if quantity > MAX_INTEGER:
         return Refusal(Reason.OUT_OF_RANGE, f"the quantity would not fit 64 bits; {'spend' if buys else 'sell'} less")
@@ -502,6 +515,9 @@ _NO_LEVEL_TO_PEG: Final = Refusal(
 )
 _ONE_LOT_COSTS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot costs more than spend")
 _ONE_LOT_BRINGS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot brings more than proceeds")
+_SELLS_MORE_THAN_FREE: Final = Refusal(
+    Reason.INSUFFICIENT_FUNDS, "the order would sell more than is free; lower proceeds, or give it a quantity"
+)
 _NO_LOT_FOR_EXIT: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "after its fee, the entry brings less than one lot")
 
 

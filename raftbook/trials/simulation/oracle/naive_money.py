@@ -98,6 +98,10 @@ class NaiveMoney:
     def _in_base(self, book: NaiveBook, quantity: int) -> int:
         return self._exact(quantity, book.instrument.quantity_decimals, book.instrument.base_asset)
 
+    def can_sell(self, order: NaiveOrder, quantity: int) -> bool:
+        book = self._records.book_of(order)
+        return self._in_base(book, quantity) <= self._free(order.command.account, book.instrument.base_asset or "")
+
     def _needs(self, order: NaiveOrder) -> int:
         """What the order would hold alone: of the quote asset if it buys, else of the base asset."""
         book = self._records.book_of(order)

@@ -341,9 +341,17 @@ def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) ->
     """The largest quantity that costs or brings at most this amount, found by halves."""
     book = records.book_of(order)
     lot = book.instrument.lot_size
-    makers, why_no_more = within_reach(records, order, lambda found: _amount_of(records, order, found) > amount)
+
+    def is_enough(found: list[NaiveOrder]) -> bool:
+        has_too_much = checks_funds and not order.buys and not records.money.can_sell(order, _leaves_of(found))
+        return has_too_much or _amount_of(records, order, found) > amount
+
+    checks_funds = records.feature_level >= 6
+    if checks_funds and order.buys:
+        records.money.refuse_without_funds([order])
+    makers, why_no_more = within_reach(records, order, is_enough)
     refuse_unless(len(makers) > 0, why_no_more if why_no_more is Reason.TOO_MANY_MATCHES else Reason.NO_LIQUIDITY)
-    everything = sum(maker.leaves_quantity for maker in makers)
+    everything = _leaves_of(makers)
     least, most = 0, everything // lot
     while least < most:
         middle = (least + most + 1) // 2
@@ -352,6 +360,8 @@ def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) ->
         else:
             most = middle - 1
     refuse_unless(least > 0, Reason.QUANTITY_TOO_SMALL)
+    if checks_funds and not order.buys:
+        refuse_unless(records.money.can_sell(order, least * lot), Reason.INSUFFICIENT_FUNDS)
     refuse_unless(least * lot <= LARGEST, Reason.OUT_OF_RANGE)
     order.quantity = least * lot
     one_more_lot = records.money.cost(book, makers[-1].limit, lot)
@@ -368,12 +378,16 @@ def refuse_without_funds(records: FundedRecords, orders: list[NaiveOrder]) -> No
         def is_enough(found: list[NaiveOrder]) -> bool:
             first.costs = _amount_of(records, first, found, first.quantity)
             records.money.refuse_without_funds(orders)
-            return sum(maker.leaves_quantity for maker in found) >= first.quantity
+            return _leaves_of(found) >= first.quantity
 
         is_enough([])
         within_reach(records, first, is_enough)
     else:
         records.money.refuse_without_funds(orders)
+
+
+def _leaves_of(orders: list[NaiveOrder]) -> int:
+    return sum(order.leaves_quantity for order in orders)
 
 
 def _amount_of(

@@ -125,7 +125,7 @@ def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
         require(exchange.level3(symbol) == book.level3(), f"serial execution ends with another book of {symbol}")
     orders = naive.all_orders(open_only=False)
     require(exchange.orders(open_only=False) == orders, "serial execution ends with other orders")
-    usages = exchange.usages()
-    require(usages == [naive.usage(one.account) for one in usages], "serial execution ends with other limits or usage")
+    for account in sorted({*exchange.registry.accounts, *exchange.registry.limits.own}):
+        require(exchange.usage(account) == naive.usage(account), "serial execution ends with other limits or usage")
     require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
     require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")

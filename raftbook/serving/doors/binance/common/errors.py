@@ -9,7 +9,7 @@ from raftbook.errors import RaftbookError
 from raftbook.formats.json import Json
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.vocabulary.commands import Command, NewList, ReplaceOrder
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import TIPS_BEYOND_ALLOWANCE, Reason
 
 
 class Fault(NamedTuple):
@@ -184,7 +184,7 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
         return _NO_LEVEL
-    if reason is Reason.TOO_MANY_OPEN_ORDERS and "iceberg" in (detail or ""):
+    if detail == TIPS_BEYOND_ALLOWANCE:
         return _TOO_MANY_TIPS
     return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
 
