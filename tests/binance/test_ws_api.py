@@ -12,9 +12,10 @@ from msgspec import Raw
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from raftbook.cluster.batch_queue import TURN
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.serving.doors.binance.ws_requests import texts_of
-from raftbook.vocabulary.commands import RevokeKey
+from raftbook.vocabulary.commands import CancelAll, RevokeKey, Tick
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done
 from tests.binance.test_market import get
@@ -138,6 +139,17 @@ async def alice(keyed_service):
         open_ws(url, keyed_service, ALICE) as client,
     ):
         yield client
+
+
+async def test_an_order_does_not_overtake_a_batch_of_its_key(alice, keyed_service):
+    keyed_service.stall()
+    await keyed_service.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id)
+    await alice.say("order.place", **alice.signed(**ORDER, quantity="1"))
+    await alice.done("ping")
+    keyed_service.resume()
+    assert (await alice.hear())["status"] == 200
+    await keyed_service.settle(timeout_s=1)
+    assert len(keyed_service.state.exchange.orders(account="alice")) == 1
 
 
 async def test_signed_are_the_sorted_parameters_as_they_were_written(alice):

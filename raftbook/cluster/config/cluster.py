@@ -160,7 +160,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
     write_timeout_s: Annotated[float, Meta(ge=0.1, le=3600)] = 30.0
 
     # Commands that wait on one node for their place in the log: their number, their bytes, and their number for one
-    # account. Beyond any of these limits, the answer is `busy` (429).
+    # account. Beyond any of these limits, the answer is `busy` (429). Large batches that were answered with `pending`
+    # wait in a second queue, which has the same limits.
     intake_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 200_000
     intake_max_bytes: Annotated[int, Meta(ge=1024, le=1 << 36)] = 64 << 20
     account_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 50_000

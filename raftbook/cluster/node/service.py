@@ -530,6 +530,11 @@ class NodeService:
         """
         deadline = self._loop.time() + timeout_s
         is_done = await self._wait_for_batches(self._member.batches.waiting.last_sequence, timeout_s)
+        if not is_done and self._member.raft.leader:
+            raise NoQuorumError(
+                f"no linearizable read within {timeout_s:g} s: this node has taken a large batch that is not executed "
+                "yet; try again, or ask another node"
+            )
         if not is_done or (await self.submit([Tick()], wait_s=deadline - self._loop.time()))[0].execution is None:
             leader = self._member.raft.leader
             reason = f"leader {leader} did not confirm it" if leader else "there is no leader"

@@ -118,6 +118,8 @@ class OrderEntry:
         self._answer = answer
         self._arrived: list[Request] = []
         """Commands that go to the node in this turn, or when their wait is over."""
+        self._behind_batches: set[Caller] = set()
+        """The own callers of those commands, if they had a batch when the command came."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """By first sequence: those of which some wait for their answers."""
@@ -134,6 +136,9 @@ class OrderEntry:
         if not self._arrived:
             asyncio.get_running_loop().call_soon(self.hand_over)
         self._arrived.extend(requests)
+        for request in requests:
+            if request.caller is not None and self._service.has_batch_of(request.caller.name):
+                self._behind_batches.add(request.caller)
 
     async def close(self) -> None:
         """Returns when the node has all commands. They get no answer."""
@@ -152,10 +157,11 @@ class OrderEntry:
         """Enters the commands that have arrived, or lets them wait for their turn."""
         if self._holding is not None or not self._arrived:
             return
-        if not self._service.draining and _must_wait(self._service, self._caller):
+        if not self._service.draining and (self._behind_batches or _must_wait(self._service, self._caller)):
             # Until the node has joined, each command waits as long as it asks for. All wait for a batch together.
             count = len(self._arrived) if self._service.has_joined else 1
-            self._holding = asyncio.create_task(self._enter_in_turn(self._arrived[:count]))
+            callers, self._behind_batches = [self._caller, *self._behind_batches], set()
+            self._holding = asyncio.create_task(self._enter_in_turn(self._arrived[:count], callers))
             return
         arrived, self._arrived = self._arrived, []
         if self._service.draining:
@@ -163,11 +169,12 @@ class OrderEntry:
         else:
             self._enter(arrived)
 
-    async def _enter_in_turn(self, requests: list[Request]) -> None:
+    async def _enter_in_turn(self, requests: list[Request], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time
         began_at = clock()
         try:
-            await _wait_for_turn(self._service, self._caller, requests[0].wait_s)
+            for caller in callers:
+                await _wait_for_turn(self._service, caller, requests[0].wait_s)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._answer(refused(requests, error))
         else:

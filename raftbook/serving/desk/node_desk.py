@@ -31,7 +31,7 @@ from raftbook.serving.desk.feeds.staleness import StaleNotices
 from raftbook.serving.desk.keys import ClusterKeys
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.desk.report_warnings import ReportWarnings
-from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request, random_client_order_id
+from raftbook.serving.desk.request import Request, random_client_order_id
 from raftbook.serving.desk.service import Service
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionStep, SetSchedule
@@ -215,8 +215,9 @@ class NodeVisit(Visit):
         for pause_s in _PAUSES_S:
             await asyncio.sleep(pause_s)
             with contextlib.suppress(BusyError):
-                await self._service.wait_for_batch_of(self.caller.name, timeout_s=SUBMISSION_WAIT_S)
-                await self._service.submit([command], wait_s=0.0)
+                # If the caller has a batch, the cancel queues behind it.
+                batch_of = self.caller.name if self._service.has_batch_of(self.caller.name) else None
+                await self._service.submit([command], wait_s=0.0, batch_of=batch_of)
                 return
         raise BusyError("the intake stays full")
 
@@ -234,6 +235,8 @@ class NodeVisit(Visit):
             BusyError, StorageFullError: call again later, with the same first step.
             ProblemError: the caller may not send a request.
         """
+        if self._service.has_batch_of(self.caller.name) and any(request is not None for _, request in steps):
+            raise BusyError("an earlier batch of this client is not executed yet")
         checked = [] if self.caller.is_unrestricted else [request for _, request in steps if request is not None]
         if checked:
             self.caller.check_current()

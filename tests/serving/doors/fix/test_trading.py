@@ -9,11 +9,12 @@ import weakref
 
 import pytest
 
+from raftbook.cluster.batch_queue import TURN
 from raftbook.cluster.member.lost_connections import SILENT_REPORTS
 from raftbook.errors import BusyError
 from raftbook.serving.doors.fix.protocol.logged import READ_A_POLL
 from raftbook.serving.server.formats import slices
-from raftbook.vocabulary.commands import NewOrder, SetAccountStatus, SetStatus
+from raftbook.vocabulary.commands import CancelAll, NewOrder, SetAccountStatus, SetStatus, Tick
 from raftbook.vocabulary.types import (
     MOST_SESSIONS_OF_ACCOUNT,
     AccountStatus,
@@ -211,6 +212,18 @@ async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late()
         (late,) = await client.ask(BUY.format("h"))
         assert has(late, "150=8|103=8")
         assert "submission_expired: the venue could not execute the request in time" in late
+
+
+async def test_a_request_does_not_overtake_a_batch_of_its_client():
+    async with Venue() as venue:
+        node, client = venue.node, await venue.log_on(target="RAFTBOOK")
+        node.stall()
+        await node.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1")
+        client.send(BUY.format("a"))
+        await asyncio.sleep(0.5)
+        node.resume()
+        await expect(client, "11=a|150=0")
+        assert len(node.state.exchange.orders()) == 1
 
 
 async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_is_smaller():

@@ -213,7 +213,7 @@ class BookChannel(OwnFormat):
     def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
         updates = feed.updates_after(self.symbol, position)
         if updates is None:
-            text = f"this node has missed trades of {self.symbol}; log on and subscribe again"
+            text = f"this node may have missed trades of {self.symbol}; log on and subscribe again"
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, text)))] if _TRADE in self.entry_types else None
         return self._messages(feed, updates, ChangedLevels())
 

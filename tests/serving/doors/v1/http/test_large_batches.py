@@ -152,6 +152,17 @@ async def test_a_command_that_waits_for_it_in_vain_is_not_taken(venue, alice):
     assert len(venue.service.state.exchange.orders()) == ORDERS
 
 
+async def test_a_cancel_on_disconnect_follows_it_however_long_that_takes(venue, alice):
+    async with stream_of(venue, ALICE) as stream:
+        await stream.ask("cancel_on_disconnect", account="alice")
+        venue.service.stall()
+        await alice.post("/v1/commands", json=BATCH, params=PENDING)
+    await asyncio.sleep(100)
+    venue.service.resume()
+    await venue.service.settle(timeout_s=1)
+    assert [one.status.label for one in venue.service.state.exchange.orders(open_only=False)] == ["canceled"] * ORDERS
+
+
 async def test_it_is_taken_as_a_whole_or_not_at_all():
     venue = await venue_of(config_with_keys(account_max_items=ORDERS - 1))
     taken = venue.service.taken
