@@ -214,7 +214,7 @@ async def _batches(venue: _Venue) -> None:
 
     for name, account in (("trades", "taker"), ("refused orders", "penniless")):
         sides = islice(cycle((Side.BUY, Side.SELL)), size)
-        orders = [limit(next(venue.numbers), side, 2, 1, account, symbol="BIG") for side in sides]
+        orders = [limit(next(venue.numbers), side, 2, 1, account, symbol="FEW") for side in sides]
         how = f"{size:,} orders, until all are executed"
         await venue.measure(f"a full batch of {name}, answered with pending", how, partial(without_waiting, orders))
 
@@ -222,18 +222,22 @@ async def _batches(venue: _Venue) -> None:
 async def _cascades(venue: _Venue) -> None:
     """One small order triggers many stops."""
 
-    def stop(symbol: str, account: str, side: Side, price: int, quantity: int) -> Command:
-        order = market(next(venue.numbers), side, quantity, account, symbol=symbol)
-        return order._replace(order_type=OrderType.STOP, stop_price=Number(price, 0))
+    def stop(symbol: str, account: str, side: Side, stop_price: int, price: int) -> Command:
+        order = limit(next(venue.numbers), side, price, 1, account, symbol=symbol)
+        return order._replace(order_type=OrderType.STOP_LIMIT, stop_price=Number(stop_price, 0))
+
+    async def trigger(symbol: str, side: Side, quantity: int) -> None:
+        await venue.send([market(next(venue.numbers), side, quantity, symbol=symbol)], b'"order_triggered"')
+        if await venue.resting_in(symbol):
+            raise BenchmarkFailedError(f"some stops in {symbol} have not traded")
 
     most = min(venue.resting, ACCOUNT_LIMIT)
     icebergs = most // TIPS
     await venue.add_book("PILE", icebergs, TIPS, "piler", display_quantity=Number(1, 0))
-    stops = [stop("PILE", "piler", Side.BUY, LOWEST, 1) for _ in range(most - icebergs)]
+    stops = [stop("PILE", "piler", Side.BUY, LOWEST, LOWEST + icebergs) for _ in range(most - icebergs)]
     await venue.send(stops)
-    first = market(next(venue.numbers), Side.BUY, icebergs, "piler", symbol="PILE")
     how = f"Its {len(stops):,} stops trade with its {icebergs * TIPS:,} tips of icebergs"
-    await venue.measure("all that one account may pile up", how, partial(venue.end, "PILE", first))
+    await venue.measure("all that one account may pile up", how, partial(trigger, "PILE", Side.BUY, icebergs))
 
     holders = [f"holder{number}" for number in range(min(venue.resting, CRASH_STOPS))]
     top = LOWEST + len(holders)
@@ -242,12 +246,9 @@ async def _cascades(venue: _Venue) -> None:
     await venue.send(
         [limit(next(venue.numbers), Side.BUY, top - at, 1, "other", symbol="CRASH") for at in range(top - LOWEST + 1)]
     )
-    await venue.send([stop("CRASH", holder, Side.SELL, top - at, 1) for at, holder in enumerate(holders)])
-    sale = market(next(venue.numbers), Side.SELL, 1, symbol="CRASH")
+    await venue.send([stop("CRASH", holder, Side.SELL, top - at, LOWEST) for at, holder in enumerate(holders)])
     how = f"{len(holders):,} stops of as many accounts trigger each other"
-    await venue.measure("a crash", how, partial(venue.send, [sale], b'"order_triggered"'))
-    if await venue.resting_in("CRASH"):
-        raise BenchmarkFailedError("some stops of the crash have not traded")
+    await venue.measure("a crash", how, partial(trigger, "CRASH", Side.SELL, 1))
 
 
 async def _trades(venue: _Venue) -> None:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from raftbook.cluster.intake import Intake, IntakeLimits
 from raftbook.vocabulary.entry_bytes import RawRun
 
-TURN: Final = 500
+TURN: Final = 250
 """How many commands of a batch are on their way at a time."""
 
 
