@@ -20,7 +20,7 @@ from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
 from tests.support.virtual_loop import VirtualLoop
-from tests.tiers import tier_of
+from tests.tiers import leave_one_tier_each, tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
@@ -68,8 +68,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Marks each test with its tier, before `-m` selects."""
-    for item in items:
-        item.add_marker(tier_of(item))
+    leave_one_tier_each(items)
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item):

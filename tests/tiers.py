@@ -4,7 +4,7 @@ quick       `make test`            needs only Python, and never skips
 system      `make test-system`     needs processes, root, a browser or other programs
 campaign    `make test-campaigns`  many seeds, recorded markets, chaos, fuzzing and benchmarks
 
-A test's own marker decides. Without one, its path does.
+The nearest marker decides: that of the test, of its class, or of its file (`pytestmark`). A test without one is quick.
 """
 
 from __future__ import annotations
@@ -15,42 +15,21 @@ import pytest
 
 TIERS: Final = ("quick", "system", "campaign")
 
-BY_PATH: Final = {
-    "tests/binance/clients/": "system",
-    "tests/browser/": "system",
-    "tests/cli/test_backup.py": "system",
-    "tests/cli/test_bench.py": "campaign",
-    "tests/cli/test_history.py": "system",
-    "tests/cli/test_log_commands.py": "system",
-    "tests/cli/test_match_real_flow.py": "campaign",
-    "tests/cli/test_simulate.py": "campaign",
-    "tests/documentation/test_site.py": "system",
-    "tests/engine/test_real_order_flow.py": "campaign",
-    "tests/examples/": "system",
-    "tests/serving/server/test_reverse_proxy.py": "system",
-    "tests/records/history/test_process.py": "system",
-    "tests/market_data/test_real_order_flow.py": "campaign",
-    "tests/cluster/node/test_history_keeper.py": "system",
-    "tests/formats/price_files/test_real_files.py": "campaign",
-    "tests/serving/process/test_runner.py": "system",
-    "tests/cluster/replication/pysyncobj_faults/": "campaign",
-    "tests/sandbox/running/": "system",
-    "tests/serving/sharding/test_process.py": "system",
-    "tests/trials/simulation/test_lives.py": "campaign",
-    "tests/trials/simulation/test_remedies.py": "campaign",
-    "tests/system/": "system",
-    "tests/system/chaos/": "campaign",
-    "tests/system/test_real_order_flow.py": "campaign",
-}
-"""The longest path that fits counts. All other tests are quick."""
-
 
 def tier_of(item: pytest.Item) -> str:
-    marked = [marker.name for marker in item.iter_markers() if marker.name in TIERS]
-    if marked:
-        return marked[0]
-    paths = [path for path in BY_PATH if item.nodeid.startswith(path)]
-    return BY_PATH[max(paths, key=len)] if paths else "quick"
+    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), "quick")
+
+
+def leave_one_tier_each(items: list[pytest.Item]) -> None:
+    """Gives each test the marker of its tier, and removes those of files and classes.
+
+    Otherwise `-m system` would also select a quick test in a file of system tests.
+    """
+    tiers = [tier_of(item) for item in items]
+    for node in {node for item in items for node in item.listchain()}:
+        node.own_markers[:] = [marker for marker in node.own_markers if marker.name not in TIERS]
+    for item, tier in zip(items, tiers, strict=True):
+        item.add_marker(tier)
 
 
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:

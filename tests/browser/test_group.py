@@ -12,7 +12,7 @@ from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_venue import deposit, enter, open_with_key, press
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 ROSTER = "Name;USD\nJosé Müller;2000,50\n<img src=x>;\n".encode("cp1252")
 

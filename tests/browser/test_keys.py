@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from playwright.async_api import Browser, Page, Route
 import pytest
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 KEYS = {
     "operator": ApiKey(Role.ADMIN, "adminkey", bytes(range(32))),

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from raftbook.trials.processes.local_cluster import LocalCluster
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 BIG = "(_, value) => (typeof value === 'bigint' ? `${value}n` : value)"
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from raftbook.trials.processes.local_cluster import LocalCluster
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 
 async def enter(page: Page, side: str, price: str, quantity: str) -> None:

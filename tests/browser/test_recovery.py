@@ -13,7 +13,7 @@ from tests.browser.conftest import Pages
 from tests.browser.test_page import enter
 from tests.system.system_cluster import SystemCluster
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 
 async def test_the_page_asks_for_a_reload_and_sends_no_order(browser, tmp_path):

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     import httpx
     from playwright.async_api import Browser, Page
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 ZONE: Final = "Asia/Kolkata"
 REFUSAL: Final = re.compile(r"the server responded with a status of (400|50\d)")

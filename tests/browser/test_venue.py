@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from playwright.async_api import Browser, Locator, Page, Route
 
-pytestmark = pytest.mark.asyncio(loop_scope="session")
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 """Without it, each test would start the browser and the node again."""
 
 TITLE = '<img src=x onerror="document.title=1"> & <b>rain</b>?'

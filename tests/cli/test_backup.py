@@ -9,6 +9,8 @@ from raftbook.cluster.config.cluster_file import dumps, load_config
 from raftbook.cluster.replication.network.binding import encode_cluster_id
 from tests.cluster.offline.written_node import ACME, WrittenNode, write_config, write_history
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def node(tmp_path):

@@ -52,6 +52,8 @@ from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurem
 from tests.support.postgres import postgres
 from tests.support.prepared_processes import PreparedCluster
 
+pytestmark = pytest.mark.campaign
+
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 
 

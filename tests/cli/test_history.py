@@ -15,7 +15,7 @@ from raftbook.client import RaftbookClient, Table, connect
 from raftbook.errors import UnreachableError
 from tests.support.money import MONEY
 
-pytestmark = pytest.mark.xdist_group("history commands")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("history commands")]
 
 
 @pytest.fixture(scope="module")

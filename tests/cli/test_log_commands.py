@@ -22,6 +22,8 @@ from tests.cli.command_line import PROJECT_ROOT, environment
 from tests.cluster.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, STEP_NS, WrittenNode, fingerprint, order
 from tests.support.sample_sessions import ONE_OF_EACH
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(scope="module")
 def trading(tmp_path_factory):

@@ -17,7 +17,7 @@ import pytest
 from raftbook.formats.json import command_to_json, dumps
 from tests.support.recorded_flow import read_recorded_flow
 
-pytestmark = pytest.mark.xdist_group("real flow")
+pytestmark = [pytest.mark.campaign, pytest.mark.xdist_group("real flow")]
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 FLOW_FILE = "AMZN_flow_5.csv.gz"

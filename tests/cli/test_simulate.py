@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.campaign
+
 BROKEN = ("--seed", "1", "--steps", "40", "--without", "promises wait for the disk")
 
 

@@ -22,7 +22,7 @@ from tools import references
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = pytest.mark.xdist_group("site")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("site")]
 
 HOOKS = PROJECT_FOLDER / "docs" / "hooks"
 README = PROJECT_FOLDER / "README.md"

@@ -7,6 +7,8 @@ from collections import defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING
 
+import pytest
+
 from raftbook.engine import (
     AddAsset,
     Command,
@@ -24,6 +26,8 @@ from tests.support.recorded_flow import INSTRUMENT, RecordedCommand, read_record
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+pytestmark = pytest.mark.campaign
 
 FLOW = "AMZN_flow_5.csv.gz"
 BOOK = "AMZN_2012-06-21_34200000_57600000_orderbook_5.csv.gz"

@@ -21,6 +21,8 @@ from tests.binance.clients.isolation import environment_of_client
 from tests.support.documented_commands import steps_of
 from tests.system.chaos.capabilities import command_in_namespaces
 
+pytestmark = pytest.mark.system
+
 CLIENT = {client.package: client for client in CLIENTS}
 
 

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pytest
+
 from raftbook.engine import Entry, Exchange, Run
 from tests.market_data.following import Subscriber, assert_equal_market
 from tests.support.recorded_flow import INSTRUMENT, read_recorded_flow
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+pytestmark = pytest.mark.campaign
 
 FLOW = "AMZN_flow_5.csv.gz"
 LEVELS = 5

@@ -5,12 +5,15 @@ from __future__ import annotations
 import shutil
 
 import httpx
+import pytest
 from msgspec.structs import replace
 
 from raftbook import RaftbookClient
 from raftbook.trials.processes.local_cluster import free_ports
 from tests.system.clients import wait_for
 from tests.system.test_restore import done, open_orders, order, run, wait_for_log
+
+pytestmark = pytest.mark.system
 
 
 async def submit(cluster, node_id, name):

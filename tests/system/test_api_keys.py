@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 import msgspec
+import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from tests.system.system_cluster import SystemCluster
 
     Headers = dict[str, str]
+
+pytestmark = pytest.mark.system
 
 OPERATOR = key_of(Role.ADMIN, "operator1")
 MONITOR = key_of(Role.READ, "monitor01")

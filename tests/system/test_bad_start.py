@@ -41,7 +41,7 @@ peer_address = "127.0.0.1:{other_peer_port}"
 api_address = "127.0.0.1:{other_api_port}"
 """
 
-pytestmark = pytest.mark.xdist_group("bad start")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("bad start")]
 
 
 class UsedNode(NamedTuple):

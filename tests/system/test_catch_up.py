@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftbook.cluster.config.cluster import LimitsConfig
 from tests.system.clients import Clients
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
+
+pytestmark = pytest.mark.system
 
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=10)
 WITNESS = "n1"

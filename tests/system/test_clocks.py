@@ -12,6 +12,8 @@ from tests.system.chaos.injected_faults import InjectedFaults, build_library, co
 from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 
+pytestmark = pytest.mark.system
+
 HOUR_S: Final = 3600
 LIFETIME_NS: Final = 300_000_000_000
 

@@ -10,6 +10,8 @@ from tests.system.clients import Clients, new_order, wait_for
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.quick
 async def test_a_follower_the_leader_and_all_nodes_are_killed_or_paused_and_come_back(make_cluster):

@@ -6,6 +6,8 @@ import asyncio
 import json
 from pathlib import Path
 
+import pytest
+
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.cluster.replication.storage.disk import FileDisk
@@ -19,6 +21,8 @@ from raftbook.vocabulary.types import Number
 from tests.system.clients import Clients, new_order, wait_for
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
+
+pytestmark = pytest.mark.system
 
 
 def damage_state(folder: Path, node_id: str) -> None:

@@ -10,6 +10,8 @@ import pytest
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
+pytestmark = pytest.mark.system
+
 NODES_READY = "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"
 INSTANCE_READY = "curl -sf http://127.0.0.1:8100/readyz"
 PAGES = {

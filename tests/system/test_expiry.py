@@ -5,8 +5,12 @@ from __future__ import annotations
 import itertools
 import time
 
+import pytest
+
 from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
+
+pytestmark = pytest.mark.system
 
 
 async def test_an_order_expires_in_an_idle_node(make_cluster):

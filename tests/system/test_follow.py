@@ -10,6 +10,7 @@ from collections import Counter
 from decimal import Decimal
 
 import psycopg
+import pytest
 
 from raftbook.client import connect
 from raftbook.trials.processes.local_cluster import ACME, PROJECT_FOLDER
@@ -19,6 +20,8 @@ from tests.support.database_copy import assert_equals_exports
 from tests.support.postgres import PASSWORD, postgres
 from tests.system.clients import Clients, accounts_of, wait_for
 from tests.system.raftbook_command import command_of, environment, raftbook
+
+pytestmark = pytest.mark.system
 
 MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
 VOLUME, FEES, PROOF = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)

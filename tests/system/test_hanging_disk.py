@@ -19,6 +19,8 @@ from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def cluster():

@@ -6,12 +6,16 @@ import asyncio
 import fcntl
 import json
 
+import pytest
+
 from cli.display.errors import ExitCode
 from raftbook.cluster.config.cluster import LimitsConfig
 from tests.system.clients import Clients, wait_for
 from tests.system.pasts import assert_equal, pasts
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
+
+pytestmark = pytest.mark.system
 
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=0)
 

@@ -18,6 +18,8 @@ from tests.system.clients import wait_for
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 
+pytestmark = pytest.mark.system
+
 ORDER = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "1", "quantity": "1"}
 
 

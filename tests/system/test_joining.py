@@ -6,6 +6,7 @@ import asyncio
 import json
 
 import msgspec
+import pytest
 
 from cli.display.errors import ExitCode
 from raftbook.client import RaftbookClient
@@ -19,6 +20,8 @@ from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_api_keys import FOUNDING_KEYS, MONITOR, OPERATOR
+
+pytestmark = pytest.mark.system
 
 
 async def test_a_node_joins_under_load_and_takes_orders_whoever_fails(make_cluster):

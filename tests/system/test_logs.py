@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 
 import httpx
+import pytest
 from msgspec.structs import replace
 
 from raftbook.vocabulary.commands import SetAccountLimits, SetSchedule
 from tests.system.clients import new_order
 from tests.system.system_cluster import DEADLINE_S
+
+pytestmark = pytest.mark.system
 
 
 async def test_a_submission_is_followed_through_the_logs_of_three_nodes_by_one_name(make_cluster):

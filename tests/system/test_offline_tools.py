@@ -7,6 +7,8 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.cluster.offline import StoredNode
 from raftbook.errors import NotHeldError
@@ -18,6 +20,8 @@ from tests.system.test_catch_up import WITNESS, start_with_a_leader_that_compact
 
 if TYPE_CHECKING:
     from tests.system.system_cluster import SystemCluster
+
+pytestmark = pytest.mark.system
 
 # The witness, n1, keeps its whole log.
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=10)

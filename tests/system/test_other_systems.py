@@ -7,11 +7,15 @@ import os
 import subprocess
 from typing import TYPE_CHECKING
 
+import pytest
+
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.system.raftbook_command import command_of, environment
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+pytestmark = pytest.mark.system
 
 ONLY_LINUX = """
 import fcntl, os, select, socket

@@ -9,6 +9,8 @@ import pytest
 from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 
+pytestmark = pytest.mark.system
+
 MINUTE_NS = 60_000_000_000
 
 

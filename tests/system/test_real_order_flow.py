@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
     from tests.support.recorded_flow import RecordedCommand
 
+pytestmark = pytest.mark.campaign
+
 FLOW_FILE = "AMZN_flow_5.csv.gz"
 BOOK_FILE = "AMZN_2012-06-21_34200000_57600000_orderbook_5.csv.gz"
 LAST_ROW = 9_442

@@ -7,10 +7,14 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from raftbook.client import RaftbookClient
 from raftbook.trials.processes.local_cluster import funded_market
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
+
+pytestmark = pytest.mark.system
 
 GO_PROGRAM = Path(__file__).with_name("verify_with_go.go")
 DEBIAN = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOFLAGS": "", "CGO_ENABLED": "0"}

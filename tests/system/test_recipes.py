@@ -20,6 +20,8 @@ from tests.system.system_cluster import DEADLINE_S
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.system
+
 END = r"\Z"
 AFTER_IMPORTS = r"^from __future__ import annotations\n"
 IMPORT_OF_LEVEL = "from raftbook.vocabulary.types import NEWEST_LEVEL as NEW\n"

@@ -31,6 +31,8 @@ from tests.system.system_cluster import DEADLINE_S, SMALL_RESERVE_BYTES
 if TYPE_CHECKING:
     from tests.system.system_cluster import SystemCluster
 
+pytestmark = pytest.mark.system
+
 SHORT_LOG = LimitsConfig(snapshot_entries=6, log_retain_entries=2, storage_reserve_bytes=SMALL_RESERVE_BYTES)
 KEPT_OUT = "was recovered or restored as cluster"
 

@@ -22,6 +22,8 @@ from tests.system.pasts import assert_equal, pasts
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
+pytestmark = pytest.mark.system
+
 PAGE = PROJECT_FOLDER / "docs" / "operating" / "rolling-upgrade.md"
 LIMITS = LimitsConfig(snapshot_entries=30)
 """A node starts from a snapshot, so its history lacks what a release without a history has applied."""

@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
+
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
 from raftbook.trials.processes.local_cluster import ACME, free_ports
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from tests.system.system_cluster import SystemCluster
+
+pytestmark = pytest.mark.system
 
 BETA = ACME._replace(symbol="BETA")
 

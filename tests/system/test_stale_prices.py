@@ -6,10 +6,13 @@ import asyncio
 import time
 
 import httpx
+import pytest
 
 from raftbook.client import RaftbookClient
 from tests.support.stream_client import open_stream
 from tests.system.system_cluster import DEADLINE_S
+
+pytestmark = pytest.mark.system
 
 
 def bid(name, price):

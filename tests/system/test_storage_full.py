@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
     from tests.system.system_cluster import SystemCluster
 
+pytestmark = pytest.mark.system
+
 DISK_BYTES: Final = 48 << 20
 MARGIN_BYTES: Final = 4 << 20
 LIMITS: Final = LimitsConfig(storage_reserve_bytes=MARGIN_BYTES)

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import httpx
+import pytest
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.formats.json import command_to_json
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
     from tests.support.stream_client import StreamClient
     from tests.system.system_cluster import SystemCluster
+
+pytestmark = pytest.mark.system
 
 ACCOUNTS = ("alice", "bob", "carol")
 BATCH = 20

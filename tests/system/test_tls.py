@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
     Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
-pytestmark = pytest.mark.xdist_group("tls")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("tls")]
 
 IDLE_CONNECTIONS: Final = 2_000
 IDLE_SOURCES: Final = 10

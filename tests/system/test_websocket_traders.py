@@ -6,11 +6,15 @@ import asyncio
 import itertools
 from collections import Counter
 
+import pytest
+
 from raftbook.client import LocalBook, RaftbookClient
 from raftbook.trials.processes.doors import StreamDoor
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower
 from tests.system.clients import PATIENT_WAIT_S, Clients, wait_for
 from tests.system.stopped_nodes import check_against_logs
+
+pytestmark = pytest.mark.system
 
 
 class Reader:

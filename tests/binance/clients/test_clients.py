@@ -15,6 +15,8 @@ from tests.system.chaos.capabilities import command_in_namespaces
 if TYPE_CHECKING:
     from tests.binance.clients.environments import Client
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize(
     ("client", "options"),

@@ -38,6 +38,8 @@ from tests.support.single_node import single_node
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.system
+
 FILLS = Find("fills", 1000)
 
 

@@ -9,6 +9,8 @@ import pytest
 
 from raftbook.formats.price_files import is_price_file, read_recording
 
+pytestmark = pytest.mark.campaign
+
 FILES = {
     "BTCUSDT-1m-2021-05-19.csv": (("BTC", "USDT"), 2, "42849.78", 36690.09),
     "XRP_ETH-1m.feather": (("XRP", "ETH"), 8, "0.00141342", 0.00152787),

@@ -49,6 +49,8 @@ from tests.records.history.played import START_NS, Played
 from tests.records.history.process_ends import digest_at, history, told_of
 from tests.support.direct_history import answered, take_in
 
+pytestmark = pytest.mark.system
+
 NOTHING = compress([])
 QUESTIONS = (
     *(Find(what, 100_000) for what in ("trades", "fills", "orders")),

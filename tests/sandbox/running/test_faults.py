@@ -13,6 +13,8 @@ from websockets.sync.client import connect
 from raftbook.errors import ProblemError
 from raftbook.sandbox import Sandbox
 
+pytestmark = pytest.mark.system
+
 ORDER = {
     "symbol": "BTCUSDT",
     "side": "BUY",

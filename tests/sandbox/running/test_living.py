@@ -15,6 +15,8 @@ import pytest
 from raftbook.errors import ConfigError, ProblemError
 from raftbook.sandbox import Sandbox
 
+pytestmark = pytest.mark.system
+
 
 def wait_for(condition):
     deadline = time.monotonic() + 120

@@ -4,7 +4,7 @@ import pytest
 
 import raftbook
 
-pytestmark = pytest.mark.xdist_group("still sandbox")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("still sandbox")]
 
 
 def test_a_still_book_never_runs_dry_and_a_program_sees_the_same_each_time(sandbox, bot):

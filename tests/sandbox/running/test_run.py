@@ -19,6 +19,8 @@ from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.examples.test_examples import CLIENT, need, run
 from tests.system.chaos.capabilities import command_in_namespaces
 
+pytestmark = pytest.mark.system
+
 PROGRAMS = Path(__file__).with_name("programs")
 RUN = [sys.executable, "-P", "-m", "raftbook", "sandbox", "run", "--still", "--symbols", "BTCUSDT", "--"]
 OWN_NETWORK = [

@@ -13,7 +13,7 @@ from raftbook.cluster.config.cluster import parse_address
 from raftbook.errors import ProblemError
 from tests.support.fix_text import stamp, texts_of, wire
 
-pytestmark = pytest.mark.xdist_group("still sandbox")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("still sandbox")]
 
 FIRST_PRICES = {"BTCUSDT": "60000.00000000", "ETHUSDT": "3000.00000000", "ETHBTC": "0.05000000"}
 PLAY_MONEY = {"USDT": 100_000, "BTC": 1.7, "ETH": 33}

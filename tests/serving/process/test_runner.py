@@ -21,6 +21,8 @@ from raftbook.trials.processes.local_cluster import free_ports
 from tests.support.memory_node import MemoryNode
 from tests.support.server import free_listener, url_of
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def halted(monkeypatch: pytest.MonkeyPatch) -> list[BaseException]:

@@ -24,6 +24,8 @@ from tests.support.nginx import PAGE, behind_nginx
 from tests.support.raw_http import serving
 from tests.support.sample_orders import ACME
 
+pytestmark = pytest.mark.system
+
 NAME = "exchange.example.com"
 ORIGIN = f"https://{NAME}"
 

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from raftbook.serving.sharding.map_file import GatewayFile
     from raftbook.serving.sharding.shard_map import Shard
 
+pytestmark = pytest.mark.system
+
 NORTH = '[[shards]]\nname = "north"\nnodes = ["http://north:1"]\nsymbols = ["ACME"]\n'
 SOUTH = '[[shards]]\nname = "south"\nnodes = ["http://south:1"]\nsymbols = ["BETA"]\n'
 GATEWAY = '[gateway]\nname = "test"\n'

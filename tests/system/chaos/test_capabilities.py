@@ -14,6 +14,8 @@ from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.system.chaos.capabilities import Capabilities, command_in_namespaces, probe
 from tests.system.raftbook_command import environment
 
+pytestmark = pytest.mark.campaign
+
 DEADLINE_S = 60.0
 
 PACKETS = """

@@ -23,6 +23,8 @@ from tests.system.chaos.schedule import FaultKind, Schedule, draw_schedule
 from tests.system.clients import Clients, wait_for
 from tests.system.raftbook_command import environment
 
+pytestmark = pytest.mark.campaign
+
 SECONDS = 4.5
 DEADLINE_S = 540.0
 """Against hanging. A busy machine takes minutes to grow a cluster to five nodes."""

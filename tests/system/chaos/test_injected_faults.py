@@ -12,6 +12,8 @@ import pytest
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 
+pytestmark = pytest.mark.campaign
+
 SLACK_S = 300.0
 """Half of what the clock jumps."""
 

@@ -7,6 +7,8 @@ import pytest
 
 from tests.system.chaos.node_exits import Life, judge
 
+pytestmark = pytest.mark.campaign
+
 STARTED = '{"cluster": "system", "event": "node started", "level": "info"}\n'
 TRACEBACK = 'Traceback (most recent call last):\n  File "x.py", line 1, in f\n    g()\n'
 

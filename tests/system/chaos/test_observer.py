@@ -6,6 +6,8 @@ import pytest
 
 from tests.system.chaos.observer import Observer
 
+pytestmark = pytest.mark.campaign
+
 
 def status(role="follower", *, leader="n1", term=3, commit=10, applied=10, base=0, digest="aa"):
     return {

@@ -12,6 +12,8 @@ from tests.system.chaos.capabilities import Capabilities
 from tests.system.chaos.schedule import LEADER, OF_ALL, OF_LINK, FaultKind, draw_schedule, lacking_for
 from tests.system.raftbook_command import environment
 
+pytestmark = pytest.mark.campaign
+
 THREE = ["n1", "n2", "n3"]
 FIVE = ["n1", "n2", "n3", "n4", "n5"]
 DURATION_S = 8.0

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from xml.etree import ElementTree as ET
 
+import pytest
+
 from raftbook.formats.fix import fields
 from tests.system.fix_engines.installation import DICTIONARY
+
+pytestmark = pytest.mark.system
 
 
 def test_each_field_of_a_request_about_orders_is_declared_once():

@@ -10,7 +10,7 @@ from tests.support.fix_text import has
 from tests.system.fix_engines import failover
 from tests.system.fix_engines.engines import order, quickfix, serve_fix, trade
 
-pytestmark = pytest.mark.xdist_group("quickfix")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("quickfix")]
 
 EXITS = "11={0}p|67={1}|55=ACME|54=2|38=1|40=2|44=110|11={0}s|67={2}|55=ACME|54=2|38=1|40=3|99=90"
 PAIR = "35=E|66={}|394=3|69=OCO|68=2|73=2|" + EXITS.format("pair-", 1, 2)

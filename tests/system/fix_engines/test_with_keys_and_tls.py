@@ -17,7 +17,7 @@ from tests.system.fix_engines.engines import freeze_jspurefix, hand_written, jsp
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import SystemCluster
 
-pytestmark = pytest.mark.xdist_group("fix with keys")
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("fix with keys")]
 
 OPERATOR, TRADER = key_of(Role.ADMIN, "operator1"), key_of(Role.TRADE, "trader001")
 MONITOR = key_of(Role.READ, "monitor01")

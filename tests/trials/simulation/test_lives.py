@@ -20,6 +20,8 @@ from raftbook.trials.simulation.life import CONVERGENCE_S, live
 from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.effort import tries
 
+pytestmark = pytest.mark.campaign
+
 PROJECT_ROOT = Path(__file__).resolve().parents[3]
 SEED_COUNT = tries(30)
 BLOCK = 10

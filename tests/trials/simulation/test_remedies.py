@@ -14,6 +14,8 @@ import raftbook.trials.simulation
 from raftbook.trials.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
 from tests.support.effort import IS_LONG
 
+pytestmark = pytest.mark.campaign
+
 DESIGN = Path(raftbook.trials.simulation.__file__).with_name("DESIGN.md")
 COMPILED = hatch_build.sources(Path(hatch_build.__file__).parent)
 

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from raftbook.trials.simulation.world.node import SimulatedNode
     from raftbook.vocabulary.execution import Execution
 
+pytestmark = pytest.mark.campaign
+
 
 def submit(node: SimulatedNode, symbol: str) -> list[Execution]:
     """A client's command that can be accepted only once; returns where its answers will stand."""

@@ -10,6 +10,8 @@ from raftbook.cluster.replication.network.messages import AppendEntries
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
 from tests.cluster.replication.test_raft_node import make_cluster
 
+pytestmark = pytest.mark.campaign
+
 
 class TestMembers:
     """Row 16: the check for one change of members at a time reads a field that nobody sets."""

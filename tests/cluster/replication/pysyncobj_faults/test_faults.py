@@ -9,6 +9,8 @@ import pytest
 
 from tests.cluster.replication.pysyncobj_faults.faults import FAULTS
 
+pytestmark = pytest.mark.campaign
+
 FOLDER = Path(__file__).parent
 TESTS = FOLDER.parents[2]
 ROW_COUNT = 22

@@ -9,6 +9,8 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
 from tests.cluster.replication.test_raft_node import Recorder, entries_of, make_cluster
 
+pytestmark = pytest.mark.campaign
+
 
 class TestPipelinedAcknowledgements:
     """Row 1: acknowledgements of a pipeline set the leader back, and its re-sends truncate."""

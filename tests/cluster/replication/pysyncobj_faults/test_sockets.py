@@ -16,6 +16,8 @@ from raftbook.cluster.replication.network.messages import AppendEntries
 from tests.cluster.replication.pysyncobj_faults.scenarios import PROJECT_ROOT, run
 from tests.cluster.replication.test_raft_node import entries_of, make_cluster
 
+pytestmark = pytest.mark.campaign
+
 
 class _Bomb:
     def __reduce__(self):

@@ -12,6 +12,8 @@ from tests.cluster.replication.pysyncobj_faults.limits import files_of_at_most
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
 from tests.cluster.replication.test_raft_node import Recorder, entries_of, make_cluster
 
+pytestmark = pytest.mark.campaign
+
 
 class TestNoSync:
     """Row 4: nothing is ever synced."""
