@@ -204,7 +204,7 @@ async def _batches(venue: _Venue) -> None:
     await venue.measure("the reports of a full batch", f"{ABREAST} at a time", reports)
     await venue.measure("a full batch of cancels", f"{size:,} of them", partial(venue.send, [*map(cancel, added)]))
 
-    async def without_waiting(commands: list[Command]) -> None:
+    async def without_waiting(commands: Iterable[Command]) -> None:
         async with connected(venue.address, source=_OTHER_ADDRESS) as (reader, writer):
             writer.write(http_request("POST", "/v1/commands?wait=pending", [*map(as_document, commands)]))
             status, body = await http_answer(reader)
