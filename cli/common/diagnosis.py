@@ -114,7 +114,7 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
             f"account {account} has no order {name}; if another account has it, add --account; "
             f"`raftbook orders --account {account}` lists the orders of this one"
         )
-    if reason == "forbidden" and account == DEFAULT_ACCOUNT:
+    if reason == "forbidden" and account == DEFAULT_ACCOUNT and command.get("op") != "set_account_limits":
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
     return None
 

@@ -193,10 +193,8 @@ INVITATIONS_KEPT_NS: Final = 24 * 60 * 60 * 1_000_000_000
 MOST_CANCEL_AFTER_S: Final = 86_400
 """The longest `timeout_s` of a `cancel_after`: one day."""
 
-TIPS_BEYOND_ALLOWANCE: Final = (
-    "the icebergs of this account have as many tips as they may; show more of each, cancel one, or wait some seconds"
-)
-"""The detail that tells this refusal from the others with the reason `too_many_open_orders`."""
+TIPS_BEYOND_ALLOWANCE: Final = "the icebergs of the account would hold"
+"""How the detail begins that tells this refusal from the others with the reason `too_many_open_orders`."""
 
 MOST_TIPS: Final = 100
 """The quantity of an iceberg order is at most this many times its `display_quantity`, since each tip that is taken is a

@@ -128,7 +128,7 @@ class TestUpgrade:
     @pytest.fixture
     def url(self) -> Iterator[str]:
         """Of a cluster at feature level 5."""
-        book = [*orders("small", 4), *orders("half", 5), *orders("over", 12), *orders("named", 6)]
+        book = [*orders("small", 4), *orders("half", 5), *orders("over", 12), *orders("named", 8)]
         book += orders("hiding", 1, quantity="60", display_quantity="1")
         with served_node({"op": "raise_level", "level": 5}, *book, is_upgraded=False, limits=self.CONFIGURED) as url:
             yield url
@@ -139,6 +139,7 @@ class TestUpgrade:
         monkeypatch.setattr(confirmation, "_is_at_terminal", lambda: True)
         declined = run(url, "cluster upgrade", typed="no\n")
         assert "over: max_open_orders 48, since it is near a limit (12 open orders" in declined.stderr
+        assert "named: max_open_orders 7, as configured; it has more (8 open orders" in declined.stderr
         assert "small" not in declined.stderr
         assert (declined.exit_code, limits_at(url)[None]) == (1, (None, None))
         assert UNFINISHED not in run(url, "cluster status").stderr

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.types import WorkLimits
 
 ORIGIN = "n1.1"
-LIMITS = {"open orders": "in all instruments", "tips": "as many tips", "looks": "searched the book"}
+LIMITS = {"open orders": "in all instruments", "tips": "would hold", "looks": "search the book"}
 
 
 class SideBySide:

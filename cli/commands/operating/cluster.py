@@ -19,7 +19,7 @@ from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import clusters_view, history_text, release_text
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import NEWEST_LEVEL, Reason
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
@@ -175,6 +175,8 @@ def upgrade_(*, yes: Yes = False, access: Access, output: options.Output = None)
 
     async def run(client: RaftbookClient) -> Json:
         level = upgrade.level_after_upgrade(before := await upgrade.read_cluster(client))
+        if level < NEWEST_LEVEL:
+            tell(f"the nodes run an older release, which ends at feature level {level}; install this one there first")
         report = await _submit(client, {"op": "raise_level", "level": level})
         if report["status"] == "accepted" and "account_limits" in before:
             await _set_limits(client, report["log_index"])
@@ -187,6 +189,8 @@ def upgrade_(*, yes: Yes = False, access: Access, output: options.Output = None)
 
 async def _set_limits(client: RaftbookClient, raised_at: int) -> None:
     """One after the other, so that the venue gets its limits only when every account has its own."""
+    from asyncio import CancelledError
+
     try:
         cluster = await upgrade.read_cluster(client, at_least=raised_at)
         for change in await upgrade.changes_of(client, cluster, at_least=raised_at):
@@ -195,7 +199,7 @@ async def _set_limits(client: RaftbookClient, raised_at: int) -> None:
                 tell(f"could not set the limits of {change}: {report.get('detail', report.get('reason'))}; {RUN_AGAIN}")
                 raise typer.Exit(ExitCode.FAILED)
             tell(f"set the limits of {change}")
-    except RaftbookError:
+    except (RaftbookError, CancelledError):
         tell(RUN_AGAIN)
         raise
 

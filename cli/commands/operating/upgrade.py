@@ -24,11 +24,11 @@ _LIMITS: Final = ("max_open_orders", "allowance")
 
 
 class Change(NamedTuple):
-    """The limits to set for an account, or for the venue. `usage` is there if it is the reason for one of them."""
+    """The limits to set for an account, or for the venue. `remark` says why, or what follows from them."""
 
     account: str | None
     limits: dict[str, int]
-    usage: Json | None = None
+    remark: str = ""
 
     @property
     def command(self) -> Json:
@@ -36,10 +36,7 @@ class Change(NamedTuple):
         return {"op": "set_account_limits", **whose, **self.limits}
 
     def __str__(self) -> str:
-        if self.usage is None:
-            return limits_words(self.command)
-        orders, allowance = (_use(self.usage, name) for name in _LIMITS)
-        return f"{limits_words(self.command)}, since it is near a limit ({orders:,} open orders, {allowance:,} tips)"
+        return limits_words(self.command) + self.remark
 
 
 def is_unfinished(cluster: Json) -> bool:
@@ -85,16 +82,20 @@ def planned(missing: list[str], configured: list[Json], usages: Iterable[Json]) 
     wanted: dict[str, dict[str, Any]] = {
         one["account"]: {name: one[name] for name in _LIMITS if name in one} for one in of_accounts
     }
-    near = {}
+    remarks = {}
     for usage in usages:
         limits = wanted.setdefault(usage["account"], {})
         for name in usage["own_limits"]:
             limits.pop(name, None)
+        in_use = "{:,} open orders, {:,} tips".format(*(_use(usage, name) for name in _LIMITS))
+        is_above = any(0 < most < _use(usage, name) for name, most in limits.items())
         for name in missing:
             if name not in (*limits, *usage["own_limits"]) and 0 < venue[name] <= 2 * _use(usage, name):
                 limits[name] = ROOM_FACTOR * _use(usage, name)
-                near[usage["account"]] = usage
-    changes = [Change(account, limits, near.get(account)) for account, limits in sorted(wanted.items()) if limits]
+                remarks[usage["account"]] = f", since it is near a limit ({in_use})"
+        if is_above:
+            remarks[usage["account"]] = f", as configured; it has more ({in_use}), so new orders will be refused"
+    changes = [Change(name, limits, remarks.get(name, "")) for name, limits in sorted(wanted.items()) if limits]
     return [*changes, Change(None, {name: venue[name] for name in missing})]
 
 
@@ -112,6 +113,8 @@ async def consequence(client: RaftbookClient) -> str | None:
             f"This raises the feature level from {old} to {new}. Its rules apply to all orders from then on, and no "
             "node can go back to an older release. This cannot be undone."
         )
+        if absent := [node["id"] for node in cluster["nodes"] if not node["reachable"]]:
+            sentences.append(f"These nodes are down, and cannot return with an older release: {', '.join(absent)}.")
     if changes := await changes_of(client, cluster):
         sentences += ["This sets the limits of accounts, and cancels no order:", *(f"  {one}" for one in changes)]
     return "\n".join(sentences) or None

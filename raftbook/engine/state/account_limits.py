@@ -25,16 +25,6 @@ _RETURN_NS: Final = 10 * SECOND_NS
 """A whole allowance comes back in this time."""
 _SPARE_TIMES: Final = 1_000
 
-_TOO_MANY_ORDERS: Final = Refusal(
-    Reason.TOO_MANY_OPEN_ORDERS,
-    "the account has as many open orders as it may have in all instruments; cancel one, or ask the operator for more",
-)
-_TOO_MANY_TIPS: Final = Refusal(Reason.TOO_MANY_OPEN_ORDERS, TIPS_BEYOND_ALLOWANCE)
-_TOO_MANY_LOOKS: Final = Refusal(
-    Reason.TOO_MANY_MATCHES,
-    "the account's last orders have searched the book too much; wait a second, or enter a limit order with ioc",
-)
-
 
 @final
 class AccountLimiter:
@@ -107,19 +97,40 @@ class AccountLimiter:
         return -(-ahead * self.allowance(name) // _RETURN_NS)
 
     def refusal_to_search(self, name: str, time: int) -> Refusal | None:
-        return _TOO_MANY_LOOKS if self.used(name, time) > self.allowance(name) else None
+        used, allowance = self.used(name, time), self.allowance(name)
+        if used <= allowance:
+            return None
+        wait_s = -(-(self.used_until[name] - time - _RETURN_NS) // 10**9)
+        return Refusal(
+            Reason.TOO_MANY_MATCHES,
+            f"the account has used {used} of its allowance of {allowance}, so it may not search the book; wait "
+            f"{wait_s} s, enter a limit order with ioc, or ask the operator for more",
+        )
 
     def refusal_of_orders(self, name: str, account: Account | None, count: i64) -> Refusal | None:
         """Why the account cannot have so many more live orders."""
         most = self.most_orders(name)
         if account is not None:
             count += account.order_count
-        return _TOO_MANY_ORDERS if 0 < most < count else None
+        if not 0 < most < count:
+            return None
+        return Refusal(
+            Reason.TOO_MANY_OPEN_ORDERS,
+            f"the account may have {most} open orders in all instruments; cancel one, or ask the operator for more",
+        )
 
     def refusal_of_tips(self, name: str, account: Account | None, more: int, time: int) -> Refusal | None:
         """Why the account's icebergs cannot hold so much more. `more` may be below zero."""
         held: int = 0 if account is None else account.later_tips
-        return _TOO_MANY_TIPS if 0 < self.allowance(name) < held + more + self.used(name, time) else None
+        used, allowance = self.used(name, time), self.allowance(name)
+        if not 0 < allowance < held + more + used:
+            return None
+        advice = "wait some seconds" if held + more <= allowance else "show more of each iceberg"
+        return Refusal(
+            Reason.TOO_MANY_OPEN_ORDERS,
+            f"{TIPS_BEYOND_ALLOWANCE} {held + more} of its allowance of {allowance}, and {used} of it is used; "
+            f"{advice}, or ask the operator for more",
+        )
 
     def usage(self, name: str, account: Account | None, time: int) -> UsageRecord:
         return UsageRecord(

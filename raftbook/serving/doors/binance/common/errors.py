@@ -184,7 +184,7 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
         return _NO_LEVEL
-    if detail == TIPS_BEYOND_ALLOWANCE:
+    if detail is not None and detail.startswith(TIPS_BEYOND_ALLOWANCE):
         return _TOO_MANY_TIPS
     return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
 
