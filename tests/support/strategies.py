@@ -71,6 +71,14 @@ from raftbook.vocabulary.types import (
     Weekday,
 )
 
+
+def built(kind, *fields, **named):
+    """Like `st.builds`, but each field needs a strategy. Otherwise it would get any value of its type."""
+    missing = [name for name in kind._fields[len(fields) :] if name not in named]
+    assert not missing, f"add a strategy for these fields of {kind.__name__}: {missing}"
+    return st.builds(kind, *fields, **named)
+
+
 symbols = st.from_regex(r"[A-Za-z0-9._\-]{1,24}", fullmatch=True)
 identifiers = st.from_regex(r"[A-Za-z0-9._:\-]{1,36}", fullmatch=True)
 client_order_ids = identifiers | st.from_regex(r"[!-~]{1,64}", fullmatch=True)
@@ -78,9 +86,9 @@ decimals = st.integers(0, MAX_DECIMALS)
 # CBOR's heads and the engine's limit are where an encoder goes wrong.
 EDGES = (1, 23, 24, 255, 256, 1023, 1024, 65_535, 65_536, 2**32 - 1, 2**32, MAX_INTEGER - 1, MAX_INTEGER)
 positive_integers = st.sampled_from(EDGES) | st.integers(1, MAX_INTEGER)
-numbers = st.builds(Number, positive_integers, decimals)
+numbers = built(Number, positive_integers, decimals)
 optional_numbers = st.none() | numbers
-any_numbers = st.builds(Number, st.sampled_from((-MAX_INTEGER, -1, 0)) | positive_integers, decimals)
+any_numbers = built(Number, st.sampled_from((-MAX_INTEGER, -1, 0)) | positive_integers, decimals)
 numbers_from_zero = numbers | st.just(Number(0, 0))
 optional_times = st.none() | st.just(0) | positive_integers
 not_after = optional_times
@@ -98,7 +106,7 @@ def with_any_of(command, **later_fields):
 
 
 orders_by_quantity = with_any_of(
-    st.builds(
+    built(
         NewOrder,
         symbols,
         identifiers,
@@ -165,7 +173,16 @@ replace_orders = with_any_of(
     expire_time=optional_times,
 )
 new_instruments = with_any_of(
-    st.builds(AddInstrument, symbols, decimals, decimals, numbers, numbers, not_after, *[st.none()] * 17),
+    built(
+        AddInstrument,
+        symbols,
+        decimals,
+        decimals,
+        numbers,
+        numbers,
+        not_after,
+        **dict.fromkeys(AddInstrument._fields[6:], st.none()),
+    ),
     min_quantity=optional_numbers,
     max_quantity=optional_numbers,
     min_notional=optional_numbers,
@@ -194,43 +211,46 @@ def some(items):
 durations = st.none() | st.integers(1, DAY_S)
 statuses_of_phases = st.sampled_from(PHASE_STATUS.members)
 of_the_venue: st.SearchStrategy[Command] = st.one_of(
-    st.builds(
+    built(
         SetSchedule,
         symbols,
         st.none() | st.just("Europe/Berlin"),
         some(st.sampled_from(Weekday)),
         some(st.integers(0, LAST_DAY)),
-        some(st.builds(Phase, st.integers(0, DAY_S - 1), statuses_of_phases, durations)),
+        some(built(Phase, st.integers(0, DAY_S - 1), statuses_of_phases, durations)),
         durations,
         optional_times,
-        some(st.builds(Offset, st.integers(0, LAST_OFFSET_FROM_S), st.integers(-MOST_OFFSET_S, MOST_OFFSET_S))),
+        some(built(Offset, st.integers(0, LAST_OFFSET_FROM_S), st.integers(-MOST_OFFSET_S, MOST_OFFSET_S))),
         not_after,
     ),
-    st.builds(Settle, symbols, any_numbers, not_after),
-    st.builds(SetLimits, symbols, *[st.none() | numbers_from_zero] * 6, st.none() | st.integers(0, 9), not_after),
-    st.builds(ClearBook, symbols, not_after),
+    built(Settle, symbols, any_numbers, not_after),
+    built(SetLimits, symbols, *[st.none() | numbers_from_zero] * 6, st.none() | st.integers(0, 9), not_after),
+    built(ClearBook, symbols, not_after),
 )
 key_ids = st.from_regex(r"[a-z0-9]{8,32}", fullmatch=True)
-new_keys = st.builds(
+public_keys = st.binary(min_size=32, max_size=32).map(lambda raw: urlsafe_b64encode(raw).decode().rstrip("="))
+new_keys = built(
     CreateKey,
     key_ids,
     st.from_regex(r"[A-Za-z0-9._:@\-]{1,64}", fullmatch=True),
     st.sampled_from(Role),
     st.just(("*",)) | st.lists(identifiers, max_size=8, unique=True).map(sorted).map(tuple),
-    st.binary(min_size=32, max_size=32).map(lambda raw: urlsafe_b64encode(raw).decode().rstrip("=")),
+    public_keys,
     not_after,
 )
 node_ids = st.from_regex(r"[a-z0-9][a-z0-9\-]{0,31}", fullmatch=True)
 addresses = st.from_regex(r"([A-Za-z0-9._\-]{1,200}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}", fullmatch=True)
 invitations = st.none() | st.from_regex(r"[0-9a-f]{16}", fullmatch=True)
-new_nodes = st.builds(AddNode, node_ids, addresses, addresses, st.booleans(), invitations, not_after)
+new_nodes = built(
+    AddNode, node_ids, addresses, addresses, st.booleans(), invitations, not_after, st.none() | public_keys
+)
 references = st.from_regex(r"[!-~]{1,64}", fullmatch=True)
 of_money: st.SearchStrategy[Command] = st.one_of(
-    st.builds(AddAsset, symbols, decimals, not_after),
-    st.builds(Deposit, identifiers, symbols, numbers, references, not_after),
-    st.builds(Withdraw, identifiers, symbols, numbers, references, not_after),
-    st.builds(Transfer, identifiers, symbols, numbers, references, identifiers, not_after),
-    st.builds(
+    built(AddAsset, symbols, decimals, not_after),
+    built(Deposit, identifiers, symbols, numbers, references, not_after),
+    built(Withdraw, identifiers, symbols, numbers, references, not_after),
+    built(Transfer, identifiers, symbols, numbers, references, identifiers, not_after),
+    built(
         SetFees,
         symbols,
         st.none() | any_numbers,
@@ -238,9 +258,9 @@ of_money: st.SearchStrategy[Command] = st.one_of(
         st.none() | identifiers,
         not_after,
     ),
-    st.builds(SetCredit, identifiers, symbols, numbers_from_zero, not_after),
-    st.builds(SetAccountStatus, identifiers, st.sampled_from(AccountStatus), not_after),
-    st.builds(CancelAfter, identifiers, st.integers(0, 86_400), not_after),
+    built(SetCredit, identifiers, symbols, numbers_from_zero, not_after),
+    built(SetAccountStatus, identifiers, st.sampled_from(AccountStatus), not_after),
+    built(CancelAfter, identifiers, st.integers(0, 86_400), not_after),
 )
 account_limits = st.none() | st.just(0) | positive_integers
 commands: st.SearchStrategy[Command] = st.one_of(
@@ -248,22 +268,22 @@ commands: st.SearchStrategy[Command] = st.one_of(
     new_lists(),
     cancel_orders,
     replace_orders,
-    st.builds(CancelAll, identifiers, st.none() | symbols, st.none() | sides, not_after),
+    built(CancelAll, identifiers, st.none() | symbols, st.none() | sides, not_after),
     new_instruments,
-    st.builds(SetStatus, symbols, st.sampled_from(TradingStatus), not_after),
-    st.builds(Uncross, symbols, statuses_of_phases, not_after),
-    st.builds(Tick, not_after),
+    built(SetStatus, symbols, st.sampled_from(TradingStatus), not_after),
+    built(Uncross, symbols, statuses_of_phases, not_after),
+    built(Tick, not_after),
     new_keys,
-    st.builds(RevokeKey, key_ids, not_after),
-    st.builds(RaiseLevel, st.integers(1, NEWEST_LEVEL), not_after),
+    built(RevokeKey, key_ids, not_after),
+    built(RaiseLevel, st.integers(1, NEWEST_LEVEL), not_after),
     new_nodes,
-    st.builds(PromoteNode, node_ids, not_after),
-    st.builds(RemoveNode, node_ids, not_after),
-    st.builds(SetAccountLimits, st.none() | identifiers, account_limits, account_limits, not_after),
+    built(PromoteNode, node_ids, not_after),
+    built(RemoveNode, node_ids, not_after),
+    built(SetAccountLimits, st.none() | identifiers, account_limits, account_limits, not_after),
     of_money,
     of_the_venue,
 )
 
 timestamps = st.just(0) | positive_integers
 raw_commands = st.lists(commands.map(encode_command) | st.binary(max_size=20), max_size=5).map(tuple)
-raw_runs = st.builds(RawRun, identifiers, st.integers(1, MAX_INTEGER - 10) | st.just(1), raw_commands)
+raw_runs = built(RawRun, identifiers, st.integers(1, MAX_INTEGER - 10) | st.just(1), raw_commands)

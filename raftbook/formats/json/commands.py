@@ -25,7 +25,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.fields import expected_of, invalid
 from raftbook.formats.json.form_reader import command_from_values, of_list_order
-from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form
+from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form, fields_in_json
 from raftbook.formats.json.numbers import shown
 from raftbook.formats.json.typed.spellings import respelled
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
@@ -43,7 +43,8 @@ _COUNTS: Final = ("price_decimals", "quantity_decimals", "max_open_orders")
 
 
 _FIELD_NAMES: Final[Mapping[str, tuple[str, ...]]] = {
-    op: tuple(dict.fromkeys((*COMMANDS[op]._fields, *form.__struct_fields__))) for op, form in FORMS.items()
+    op: tuple(dict.fromkeys([*[field.name for field in fields_in_json(COMMANDS[op])], *form.__struct_fields__]))
+    for op, form in FORMS.items()
 }
 _ALL_FIELD_NAMES: Final = ("op", *dict.fromkeys([name for names in _FIELD_NAMES.values() for name in names]))
 _EXPECTED_OPERATION: Final = f"one of {', '.join(OPERATIONS)}"

@@ -461,6 +461,11 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         ('{"op":"cancel_after","timeout_s":86401}', "timeout_s", "expected an integer from 0 to 86400, in seconds"),
         (new_with(stop_prize="1"), "stop_prize", "did you mean stop_price?"),
         (new_with(min_quantity="1"), "min_quantity", "'min_quantity': unknown field; did you mean quantity?"),
+        (
+            '{"op":"add_node","signing_key":"k"}',
+            "signing_key",
+            "unknown field; known fields: op, node_id, peer_address",
+        ),
         (new_with(pirce="1"), "pirce", "'pirce': unknown field; did you mean price?"),
         (new_with(op="x\x1b[31m\n"), "op", r"op: invalid value 'x\\x1b\[31m\\n'; expected one of new, cancel"),
         (new_with(op="ne\aw"), "op", r"op: invalid value 'ne\\x07w'; expected one of new, cancel"),
@@ -739,7 +744,8 @@ def test_random_fields_are_a_command_or_an_error(fields):
 
 @given(commands)
 def test_a_command_comes_back_from_its_json(command):
-    if isinstance(command, AddNode):  # The log takes ports that JSON refuses.
+    if isinstance(command, AddNode):  # The log takes a signing key, and ports that JSON refuses.
+        command = command._replace(signing_key=None)
         assume(all(map(REACHABLE_ADDRESS_PATTERN.fullmatch, (command.peer_address, command.api_address))))
     text = dumps(command_to_json(command))
     assert command_from_json(text) == command
