@@ -107,7 +107,12 @@ class SnapshotFiles:
                 f"version {FORMAT_VERSION}; start the release that wrote it, or rebuild the node with "
                 "`raftbook node rebuild`"
             )
-        cluster, *fields = cbor2.loads(header)
+        try:
+            cluster, *fields = cbor2.loads(header)
+        except (ValueError, TypeError, cbor2.CBORError) as error:
+            raise self._damage(name, f"its header is not valid ({error})") from error
+        if [type(field) for field in fields] != [int, int, int, bytes]:
+            raise self._damage(name, "its header is not valid (it has the wrong fields)")
         info = SnapshotInfo(*fields)
         if cluster != self._cluster:
             raise DataFolderError(

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import struct
 from random import Random
 
+import cbor2
+import google_crc32c
 import pytest
 
 from raftbook.cluster.replication.storage.disk import FileDisk
@@ -138,6 +141,19 @@ def test_every_single_flipped_bit_and_every_cut_is_refused():
         disk.put(FIVE, each)
         with pytest.raises(SnapshotError, match=rf"/simulated/{FIVE} is damaged: .*`raftbook node rebuild .* --id n1`"):
             SnapshotStore(disk, N1).latest()
+
+
+def with_header(header: bytes) -> bytes:
+    """The beginning of a snapshot's file, with the right checksum."""
+    return b"RBSNAP\x00\x01" + struct.pack("<II", len(header), google_crc32c.value(b"\x01" + header)) + header
+
+
+@pytest.mark.parametrize("header", [b"", *map(cbor2.dumps, (7, ["local-3", 5], ["local-3", 5, 2, "14", bytes(32)]))])
+def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(header):
+    disk = SimulatedDisk()
+    disk.put(FIVE, with_header(header) + BODY)
+    with pytest.raises(SnapshotError, match="its header is not valid"):
+        SnapshotStore(disk, N1).latest()
 
 
 def test_a_damaged_newest_is_not_passed_over_but_the_older_is_named():

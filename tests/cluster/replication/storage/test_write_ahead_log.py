@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
+import cbor2
 import pytest
 
 from raftbook.cluster.replication.storage.disk import FileDisk
@@ -295,6 +296,18 @@ def test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark():
                 readable = [] if found.log is None else found.log.entries
                 assert readable[:8] == whole.entries[: len(readable)][:8]
         disk.put(name, data)
+
+
+@pytest.mark.parametrize(
+    ("state", "term_starts"),
+    [([0, None, False, b"", 0, 0], []), ([0, 7, False, 0, 0, 0], []), ([1, None, False, 0, 0, 0], [[1, "1"]])],
+)
+def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(state, term_starts):
+    header = cbor2.dumps([1, *N1, 1, False, state, term_starts])
+    disk = SimulatedDisk()
+    disk.put("log-0000000000000001", encode_record(Record(RecordKind.SEGMENT, body=header), 0, 0, 0)[0])
+    with pytest.raises(DamagedLogError, match="its header is not valid"):
+        reopen(disk)
 
 
 def flush_unmarked(log: WriteAheadLog) -> None:
