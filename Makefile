@@ -5,13 +5,14 @@ BENCH := all --against stock
 CHAOS := --seeds 1-20
 FIX_FAILOVER :=
 FUZZ_API := --max-examples 200
+MINUTES := 30
 MUTANTS :=
 SIMULATE := --seeds 200
 
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-slow test-long lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-system test-campaigns test-slow soak lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	fix-failover mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
@@ -32,9 +33,9 @@ test-campaigns: .venv/collected
 test-slow: .venv/collected
 	$(PYTEST) --numprocesses 3 -m "system or campaign"
 
-# The random tests try ten times as much, and Hypothesis draws new examples.
-test-long: .venv/collected
-	RAFTBOOK_TEST_LONG=1 $(PYTEST) --numprocesses 2 -m "not system"
+# Runs the random tests with new seeds, on one core. It prints each failure as a command that repeats it.
+soak: .venv/ready
+	$(BIN)/python -m tools.soak --minutes $(MINUTES)
 
 # pytest compiles the tests when it first sees them. Without this step, each of its processes would do so.
 .venv/collected: .venv/ready
@@ -48,7 +49,7 @@ lint: .venv/ready
 
 types: .venv/ready
 	$(BIN)/mypy
-	$(BIN)/mypy tools/generate.py tools/pages/declarations.py
+	$(BIN)/mypy tools/generate.py tools/soak.py tools/pages/declarations.py
 
 # Lints the JavaScript of the pages, and checks its types. Needs Node.js and npm.
 PAGES_BIN := tools/pages/node_modules/.bin

@@ -1,4 +1,4 @@
-"""How much a random test tries. `make test-long` sets RAFTBOOK_TEST_LONG."""
+"""How much a random test tries. `make soak` sets RAFTBOOK_TEST_LONG."""
 
 from __future__ import annotations
 

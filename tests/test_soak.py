@@ -1,0 +1,76 @@
+"""`make soak` shares its time, draws new seeds, and names what failed."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+
+from tools.soak import PROJECT_FOLDER, failure_of, kinds_of_tests, soak
+
+KINDS = {"slow": ["slow {seed}"], "fast": ["one {seed}", "two {seed}"]}
+
+
+def soaked(duration_s, outcome=lambda command: None):
+    """The exit code, and the commands that ran. A slow one takes 10 s, and a fast one 1 s."""
+    ran = []
+
+    def run(command):
+        ran.append(command)
+        return outcome(command)
+
+    return soak(KINDS, duration_s, run, lambda: sum(10 if "slow" in command else 1 for command in ran)), ran
+
+
+def test_kinds_share_the_time_and_their_commands_take_turns():
+    code, ran = soaked(60)
+    assert (code, Counter(command.split()[0] for command in ran)) == (0, {"slow": 3, "one": 15, "two": 15})
+
+
+def test_each_kind_runs_however_short_the_time_is():
+    assert len(soaked(0)[1]) == len(KINDS)
+
+
+def test_each_soak_has_other_seeds():
+    first, second = ({command.split()[1] for command in soaked(60)[1]} for _ in range(2))
+    assert len(first | second) > len(first) > 1
+
+
+def test_it_goes_on_after_a_failure_and_ends_with_the_commands_that_failed(capsys):
+    code, ran = soaked(40, lambda command: "a promise broke" if "slow" in command else None)
+    failed, printed = [command for command in ran if "slow" in command], capsys.readouterr().out
+    assert (code, len(failed)) == (1, 2)
+    assert printed.splitlines()[-3:] == ["These commands repeat the failures:", *failed]
+    assert "a promise broke" in printed
+
+
+def test_ctrl_c_keeps_the_failures():
+    def outcome(command):
+        if "slow" not in command:
+            raise KeyboardInterrupt
+        return "a promise broke"
+
+    assert soaked(60, outcome)[0] == 1
+
+
+def test_a_failure_has_the_output_and_the_exit_code():
+    assert failure_of("true") is None
+    assert failure_of("WORD=broken sh -c 'echo $WORD >&2; exit 3'") == "broken\nThe exit code was 3."
+
+
+def test_no_file_with_properties_is_left_out():
+    uses_hypothesis = re.compile(r"^\s*(from|import) hypothesis", re.MULTILINE)
+    files = [path for path in PROJECT_FOLDER.glob("tests/**/test_*.py") if uses_hypothesis.search(path.read_text())]
+    kinds = kinds_of_tests()
+    named = [PROJECT_FOLDER / command.split()[-1] for command in (*kinds["parsers"], *kinds["properties"])]
+    assert sorted(named) == sorted(files)
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(
+    ("kind", "shortened"),
+    [("simulator", "--steps 5"), ("accidents", "--steps 5"), ("engine", "--commands 1"), ("parsers", "--collect-only")],
+)
+def test_the_commands_run(kind, shortened):
+    assert failure_of(f"{kinds_of_tests()[kind][-1].format(seed=1)} {shortened}") is None
