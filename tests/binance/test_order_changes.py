@@ -31,10 +31,10 @@ def before_each(service, kind, action):
     """`action` runs when the node is about to take a command of this kind."""
     take = service._take
 
-    def taking(commands, encoded):
+    def taking(commands, *more):
         if isinstance(commands[0], kind):
             action()
-        return take(commands, encoded)
+        return take(commands, *more)
 
     service._take = taking
 

@@ -156,8 +156,8 @@ def test_a_key_whose_first_answer_was_lost_is_created_all_the_same(node, monkeyp
     take = node._take
     lost = []
 
-    def lose_the_first_answer(commands, encoded):
-        first_sequence = take(commands, encoded)
+    def lose_the_first_answer(*taken):
+        first_sequence = take(*taken)
         if not lost:
             lost.append(first_sequence)
             raise BusyError("the answer is lost", retry_after_s=0.01)

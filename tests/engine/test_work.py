@@ -102,7 +102,7 @@ ATTACKS = {
         [f"rich sell 20 ACME @ {MIDDLE} display=1 id=i{{n}}", f"rich sell 1 ACME @ {MIDDLE} id=s{{n}}"],
         f"rich buy 50000 ACME @ {MIDDLE} ioc id=last",
     ),
-    "refused market buys": ([], "poor buy ACME spend=1000000000 id=m{n}"),
+    "refused market buys": (["short deposits 30000000 USD ref=USD"], "short buy 50000 ACME market id=m{n}"),
     "fok orders that fail at an own order": (
         [f"rich sell 1 ACME @ {3 * MIDDLE} id=own"],
         f"rich buy 5000 ACME @ {3 * MIDDLE} fok stp=cancel_newest id=f{{n}}",
