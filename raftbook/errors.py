@@ -1,4 +1,4 @@
-"""What can go wrong for an operator or a client.
+"""What can go wrong for an operator or a client. Pure.
 
     RaftbookError
     ├── ConfigError             a configuration file, key or variable; the message names file, key and fix

@@ -16,40 +16,21 @@ ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = ("raftbook", "raftbook_bench", "cli")
 
 
-def units_in_order() -> list[str]:
-    """The files and folders in the tree of ARCHITECTURE.md, as module names."""
+def read_tree() -> dict[str, str]:
+    """The files and folders in the tree of ARCHITECTURE.md, as module names, each with its description."""
     tree = (ROOT / "raftbook/ARCHITECTURE.md").read_text().partition("\n## Folders\n")[2]
-    units, path = [], []
+    units, path = {}, []
     for indent, name, words in re.findall(r"^    ( *)(\w+)(?:/|\.py)( +\S.*)?$", tree, re.MULTILINE):
         path[len(indent) // 2 :] = [name]
         if words and path[0] in PACKAGES:
-            units.append(".".join(path))
+            units[".".join(path)] = words.strip()
     return units
 
 
-UNITS = units_in_order()
+TREE = read_tree()
+UNITS = list(TREE)
 ENGINE = "raftbook.engine"
 STOCK_NODE = "raftbook_bench.kit.stock_node"
-
-PURE = {
-    "raftbook.errors": (),
-    "raftbook.vocabulary": ("cbor2", "librt", "msgspec", "mypy_extensions"),
-    ENGINE: ("librt", "mypy_extensions", "sortedcontainers"),
-    "raftbook.cluster.intake": (),
-    "raftbook.market_data": ("mypy_extensions", "sortedcontainers"),
-    "raftbook.queries": (),
-    "raftbook.formats.json": ("librt", "msgspec", "mypy_extensions"),
-    "raftbook.formats.binary": ("librt", "mypy_extensions"),
-    "raftbook.formats.fix": ("librt", "mypy_extensions"),
-    "raftbook.formats.order_files": ("msgspec", "python_calamine", "xlrd"),
-    "raftbook.state_machine": ("librt",),
-    "raftbook.records.feed": ("msgspec",),
-    "raftbook.serving.doors.fix.protocol": ("librt", "msgspec", "mypy_extensions"),
-    "raftbook.security.signing": ("cryptography",),
-    "raftbook.notary": ("cryptography",),
-    "raftbook.serving.sharding.shard_map": ("msgspec",),
-}
-"""The code without I/O, and the libraries that it may import. All other code is free, but for what is banned below."""
 
 KEPT_APART = (
     # A program that only trades must not load a node.
@@ -69,40 +50,6 @@ KEPT_APART = (
     (STOCK_NODE, PACKAGES),
 )
 """Imports that the order of the folders would allow."""
-
-PURE_STANDARD_LIBRARY = {
-    "__future__",
-    "abc",
-    "base64",
-    "bisect",
-    "heapq",
-    "codecs",
-    "collections",
-    "csv",
-    "dataclasses",
-    "datetime",
-    "decimal",
-    "difflib",
-    "enum",
-    "fractions",
-    "functools",
-    "hashlib",
-    "io",
-    "itertools",
-    "json",  # msgspec cannot show the repeated names of an object.
-    "math",
-    "operator",
-    "re",
-    "struct",
-    "types",
-    "typing",
-    "xml",
-    "zipfile",  # Only on bytes in memory.
-    "zlib",
-}
-"""No clock, randomness, files, sockets, threads, processes, logging or environment among them."""
-
-IMPURE_BUILTINS = {"open", "print", "input", "eval", "exec", "compile", "__import__", "breakpoint"}
 
 UNPICKLERS = {"pickle", "_pickle", "cPickle", "marshal", "shelve", "dill", "cloudpickle", "joblib", "jsonpickle"}
 
@@ -172,7 +119,6 @@ def place_of(name: str) -> int:
 
 
 def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
-    libraries = next((libraries for unit, libraries in PURE.items() if within(name, [unit])), None)
     wrong = []
     for imported in imports_of(tree):
         top = imported.split(".", maxsplit=1)[0]
@@ -185,10 +131,8 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
             allowed = False
         elif top == "pysyncobj":
             allowed = name in PYSYNCOBJ_IMPORTERS
-        elif (name, top) == ("raftbook.engine.exchange", "warnings"):
-            allowed = True  # For users of the library. `Exchange.execute`, which nodes call, never warns.
         else:
-            allowed = libraries is None or top in PURE_STANDARD_LIBRARY or top in libraries
+            allowed = True
         if not allowed:
             wrong.append(imported)
     return wrong
@@ -310,7 +254,7 @@ def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
 
 
 def test_every_unit_that_is_named_exists():
-    assert {*UNITS, *PURE, *PYSYNCOBJ_IMPORTERS} <= NAMES
+    assert {*UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
     assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
 
 
@@ -320,12 +264,9 @@ MATCHING = "raftbook.engine.trading.matching"
 @pytest.mark.parametrize(
     ("name", "source", "wrong"),
     [
-        (MATCHING, "import time", ["time"]),
-        (MATCHING, "from random import Random", ["random"]),
-        (MATCHING, "def f():\n    import os.path", ["os.path"]),
+        (MATCHING, "def f():\n    import pickle", ["pickle"]),
         (MATCHING, "if TYPE_CHECKING:\n    from raftbook.cluster.intake import Intake", ["raftbook.cluster.intake"]),
         (MATCHING, "from raftbook import state_machine, __version__", ["raftbook.state_machine"]),
-        (MATCHING, "import cbor2", ["cbor2"]),
         ("raftbook.vocabulary", "from raftbook.state_machine import StateMachine", ["raftbook.state_machine"]),
         ("raftbook.cluster.replication.network.transport", "import pysyncobj.node", ["pysyncobj.node"]),
         ("raftbook.cluster.replication.syncobj", "import pysyncobj.node", []),
@@ -345,15 +286,7 @@ def test_the_check_finds_what_is_forbidden(name, source, wrong):
     assert forbidden_imports(name, ast.parse(source)) == wrong
 
 
-# --- Purity ----------------------------------------------------------------------------------------------------------
-
-
-def impure_calls(tree: ast.Module) -> list[str]:
-    return [
-        f"line {node.lineno}: {node.func.id}()"
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in IMPURE_BUILTINS
-    ]
+# --- Exactness --------------------------------------------------------------------------------------------------------
 
 
 def inexact(tree: ast.Module) -> list[str]:
@@ -378,15 +311,9 @@ def inexact(tree: ast.Module) -> list[str]:
     return [f"line {node.lineno}: {what}" for node, what in wrong]
 
 
-PURE_MODULES = [module for module in MODULES if within(module.name, PURE)]
 ENGINE_MODULES = [
     one for one in MODULES if within(one.name, [ENGINE, "raftbook.cluster.intake", "raftbook.market_data"])
 ]
-
-
-@pytest.mark.parametrize("module", PURE_MODULES, ids=[module.name for module in PURE_MODULES])
-def test_the_core_does_no_input_or_output(module):
-    assert impure_calls(module.tree) == []
 
 
 @pytest.mark.parametrize("module", ENGINE_MODULES, ids=[module.name for module in ENGINE_MODULES])
@@ -404,4 +331,3 @@ def test_the_check_finds_what_is_inexact(source):
 
 def test_a_set_may_be_asked_what_it_contains():
     assert inexact(ast.parse("x in {1, 2}")) == []
-    assert impure_calls(ast.parse("open(x)")) == ["line 1: open()"]

@@ -1,4 +1,4 @@
-"""Runs JSON commands through a local engine, for `raftbook match`. Pure."""
+"""Runs JSON commands through a local engine, for `raftbook match`."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     client.py           RaftbookClient: commands and reads over HTTP, at any node that answers
     blocking.py         the same without `await`, for scripts and notebooks
     tables.py           lists and books that show as tables in notebooks
-    arguments.py        PURE: commands and arguments as users give them
+    arguments.py        commands and arguments as users give them
     plain_values.py     PURE: the numbers, times and data frames of numpy and pandas
     submitting.py       submits commands to one node after another, until each has a definite answer
     pipelining.py       submits any number of commands in order, without waiting for each answer

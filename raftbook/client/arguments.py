@@ -1,4 +1,4 @@
-"""What users pass to the client: commands, and the arguments of its methods. Pure."""
+"""What users pass to the client: commands, and the arguments of its methods."""
 
 from __future__ import annotations
 

@@ -87,7 +87,7 @@ async def of_schedules(commands: Sequence[Json], client: RaftbookClient) -> str 
 
 
 def _uncrosses_at_once(fields: Json, instrument: Json, now_ns: int) -> bool:
-    """Whether this `set_schedule` begins with an uncross. See rules 43, 44 and 46 of the engine. Pure."""
+    """Whether this `set_schedule` begins with an uncross. See rules 43, 44 and 46 of the engine."""
     from raftbook.engine.instrument.calendar import Calendar
     from raftbook.formats.json import command_from_fields
     from raftbook.time_zones import with_offsets

@@ -1,4 +1,4 @@
-"""Ranks accounts by what they have gained. queries/worth.py says what they are worth. No I/O."""
+"""Ranks accounts by what they have gained. queries/worth.py says what they are worth. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""FIX sessions without I/O: no clock, socket or desk. formats/fix/ has the messages and their meaning.
+"""FIX sessions. Pure: no clock, socket or desk. formats/fix/ has the messages and their meaning.
 
 logon.py        what a Logon asks for
 service.py      what a session needs from the rest: a service for its requests, and the numbers of its messages
