@@ -49,7 +49,7 @@ from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.kit import processes
 from raftbook_bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
 from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, percentile
-from tests.support.postgres import postgres
+from tests.support.postgres import NEEDS_POSTGRES, postgres
 from tests.support.prepared_processes import PreparedCluster
 
 pytestmark = pytest.mark.campaign
@@ -410,6 +410,7 @@ async def test_the_history_has_every_trade(bench):
 
 
 @pytest.mark.system
+@NEEDS_POSTGRES
 async def test_a_follower_is_measured_in_a_schema_that_it_removes(bench):
     with postgres() as server:
         copying, lag, cost = await following.measure_following(bench._replace(trades=5_000, database=server.url))

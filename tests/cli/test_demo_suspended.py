@@ -16,7 +16,8 @@ from raftbook.trials.processes.ledger import Ledger
 from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.trials.processes.traders import Trader
 from raftbook.trials.simulation.workload import OrderFlow
-from tests.support.raw_http import serving, until
+from tests.support.raw_http import serving
+from tests.support.waiting import until
 
 
 async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_again(tmp_path):

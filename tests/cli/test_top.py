@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import pytest
@@ -17,10 +16,11 @@ from raftbook.client import RaftbookClient
 from raftbook.serving.process.node_app import NodeApp
 from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
-from tests.client.two_nodes import PATIENCE_S, two_nodes
+from tests.client.two_nodes import two_nodes
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, sell
 from tests.support.server import serve
+from tests.support.waiting import until
 
 OMEGA = {"symbol": "OMEGA", "price_decimals": 0, "quantity_decimals": 0}
 
@@ -91,13 +91,6 @@ class TestOverview:
 # ---------------------------------------------------------------- the screen
 
 
-async def until(pilot, condition):
-    """Waits for what the next answers of a node, or the next frames, must bring."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():
-            await pilot.pause(0.01)
-
-
 def rows(app, table):
     found = app.screen_stack[0].query_one(table, DataTable)
     return [[str(cell).strip() for cell in found.get_row_at(number)] for number in range(found.row_count)]
@@ -115,7 +108,7 @@ async def test_the_screen_of_a_whole_node(size):
         await client.submit_many([*numbered(3), {"op": "new", **sell("b1", quantity="2")}])
         top = TopApp(Source(client.at(url)), interval_s=0.02)
         async with top.run_test(size=size) as pilot:
-            await until(pilot, lambda: rows(top, "#markets"))
+            await until(lambda: rows(top, "#markets"), pause=pilot.pause)
             assert "leader n1" in text(top, "#head")
             assert rows(top, "#nodes")[0][:2] == ["n1", "★ leader"]
             acme, omega = rows(top, "#markets")
@@ -126,7 +119,7 @@ async def test_the_screen_of_a_whole_node(size):
                 assert widget.virtual_size.width <= widget.size.width, "nothing is cut off"
 
             await client.submit(new("a9", price="100.30"))
-            await until(pilot, lambda: "100.30" in rows(top, "#markets")[0])
+            await until(lambda: "100.30" in rows(top, "#markets")[0], pause=pilot.pause)
 
 
 async def test_it_goes_on_when_the_node_that_it_asks_dies():
@@ -134,10 +127,10 @@ async def test_it_goes_on_when_the_node_that_it_asks_dies():
         await client.add_instrument(ACME)
         top = TopApp(Source(client), interval_s=0.02)
         async with top.run_test() as pilot:
-            await until(pilot, lambda: rows(top, "#markets"))
+            await until(lambda: rows(top, "#markets"), pause=pilot.pause)
             assert "seen by n1" in text(top, "#head")
             nodes.kill_first()
-            await until(pilot, lambda: "seen by n2" in text(top, "#head"))
+            await until(lambda: "seen by n2" in text(top, "#head"), pause=pilot.pause)
             assert "n1 does not answer or cannot reach the majority; continued at n2" in text(top, "#notice")
 
 
@@ -146,9 +139,9 @@ async def test_it_says_what_is_wrong_while_nobody_answers_and_stays():
         await client.add_instrument(ACME)
         top = TopApp(Source(client.at(nodes.first)), interval_s=0.02)
         async with top.run_test() as pilot:
-            await until(pilot, lambda: rows(top, "#markets"))
+            await until(lambda: rows(top, "#markets"), pause=pilot.pause)
             nodes.kill_first()
-            await until(pilot, lambda: "no node answers" in text(top, "#notice"))
+            await until(lambda: "no node answers" in text(top, "#notice"), pause=pilot.pause)
             assert rows(top, "#markets"), "what was told last is still to be seen"
 
 
@@ -157,12 +150,12 @@ async def test_it_leaves_a_node_that_is_cut_off_and_marks_old_prices_where_every
         await client.add_instrument(ACME)
         top = TopApp(Source(client), interval_s=0.02)
         async with top.run_test() as pilot:
-            await until(pilot, lambda: "seen by n1" in text(top, "#head"))
+            await until(lambda: "seen by n1" in text(top, "#head"), pause=pilot.pause)
             nodes.views[0].stale_since = 3_661 * 10**9
-            await until(pilot, lambda: "seen by n2" in text(top, "#head"))
+            await until(lambda: "seen by n2" in text(top, "#head"), pause=pilot.pause)
             assert "STALE" not in text(top, "#head")
             nodes.views[1].stale_since = 3_661 * 10**9
-            await until(pilot, lambda: "STALE since 01:01:01 UTC" in text(top, "#head"))
+            await until(lambda: "STALE since 01:01:01 UTC" in text(top, "#head"), pause=pilot.pause)
             assert rows(top, "#markets"), "the last prices are still to be seen"
 
 
@@ -175,7 +168,7 @@ async def test_its_keys():
         # After each key, the pilot waits until the application rests, as it does between two readings.
         top = TopApp(Source(client), interval_s=0.2)
         async with top.run_test(size=(100, 30)) as pilot:
-            await until(pilot, lambda: rows(top, "#markets"))
+            await until(lambda: rows(top, "#markets"), pause=pilot.pause)
             assert [row[0] for row in rows(top, "#markets")] == ["OMEGA", "ACME"]
             await pilot.press("s", "s", "s")
             assert [row[0] for row in rows(top, "#markets")] == ["ACME", "OMEGA"], "the most resting orders first"
@@ -189,12 +182,12 @@ async def test_its_keys():
             await pilot.press("p")
 
             await pilot.press("enter")
-            await until(pilot, lambda: isinstance(top.screen, BookScreen))
-            await until(pilot, lambda: "100.25" in shown_ladder(top))
+            await until(lambda: isinstance(top.screen, BookScreen), pause=pilot.pause)
+            await until(lambda: "100.25" in shown_ladder(top), pause=pilot.pause)
             await client.submit(new("a9", price="100.27"))
-            await until(pilot, lambda: "100.27" in shown_ladder(top))
+            await until(lambda: "100.27" in shown_ladder(top), pause=pilot.pause)
             await pilot.press("escape", "down", "enter")
-            await until(pilot, lambda: isinstance(top.screen, BookScreen) and "OMEGA" in shown_ladder(top))
+            await until(lambda: isinstance(top.screen, BookScreen) and "OMEGA" in shown_ladder(top), pause=pilot.pause)
             await pilot.press("escape", "q")
         assert top.return_code == 0
 

@@ -9,18 +9,21 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from raftbook.trials.processes.local_cluster import free_ports
 
 PASSWORD = "never-in-a-log"
 _USER = {"user": "nobody"} if os.geteuid() == 0 else {}
 """PostgreSQL refuses to run as root."""
+_INITDB = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
+NEEDS_POSTGRES = pytest.mark.skipif(_INITDB is None, reason="needs PostgreSQL (Debian: postgresql)")
 
 
 class Postgres:
     def __init__(self, folder: Path) -> None:
-        found = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
-        assert found, "this test needs PostgreSQL (Debian: postgresql)"
-        self._programs, self._folder, (self.port,) = Path(found).resolve().parent, folder, free_ports(1)
+        assert _INITDB, "mark this test with NEEDS_POSTGRES"
+        self._programs, self._folder, (self.port,) = Path(_INITDB).resolve().parent, folder, free_ports(1)
         self.url = f"postgresql://raftbook:{PASSWORD}@127.0.0.1:{self.port}/postgres"
         (folder / "password").write_text(PASSWORD)
         if _USER:

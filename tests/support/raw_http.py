@@ -18,7 +18,7 @@ from tests.support.server import free_listener
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator
 
     Address = tuple[str, int]
     Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -47,12 +47,6 @@ async def serving(
     finally:
         server.should_exit = True
         await task
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110 (what is waited for is told to nobody)
-            await asyncio.sleep(0.005)
 
 
 @contextlib.asynccontextmanager

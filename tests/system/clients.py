@@ -6,7 +6,6 @@ All write into one ledger, which `check_against_logs` compares with the nodes' l
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any, Final, Self
@@ -18,6 +17,7 @@ from raftbook.formats.json import command_from_json, dumps
 from raftbook.trials.processes.doors import Door, HttpDoor
 from raftbook.trials.processes.ledger import Attempt, Ledger, Record, Report
 from raftbook.trials.processes.traders import Trader, plain_orders
+from tests.support.waiting import until
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 Document = dict[str, Any]
@@ -139,18 +139,15 @@ class Clients:
     async def progress(self, count: int = 60) -> None:
         """Returns when `count` commands that were sent from now on have been answered."""
         first = len(self.records)
-        await wait_for(lambda: sum(one.is_settled for one in self.records[first:]) >= count, f"{count} more answers")
+        await until(
+            lambda: sum(one.is_settled for one in self.records[first:]) >= count,
+            f"{count} more answers",
+            deadline_s=DEADLINE_S,
+        )
 
 
 def accounts_of(count: int) -> list[str]:
     return [f"client-{number}" for number in range(count)]
-
-
-async def wait_for(condition: Callable[[], bool], awaited: str, deadline_s: float = DEADLINE_S) -> None:
-    deadline = time.monotonic() + deadline_s
-    while not condition():
-        assert time.monotonic() < deadline, f"waited {deadline_s:g} s in vain for {awaited}"
-        await asyncio.sleep(POLL_S)
 
 
 def new_order(account: str, client_order_id: str, side: str, price: str, quantity: str = "1", **more: Any) -> Document:

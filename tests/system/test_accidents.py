@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from raftbook import RaftbookClient
 from raftbook.trials.processes.local_cluster import free_ports
-from tests.system.clients import wait_for
+from tests.support.waiting import until
+from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_restore import done, open_orders, order, run, wait_for_log
 
 pytestmark = pytest.mark.system
@@ -101,4 +102,8 @@ async def test_all_machines_come_back_at_new_addresses(make_cluster):
         nodes = httpx.get(f"{cluster.url('n2')}/v1/cluster", trust_env=False).json()["nodes"]
         return {(node["peer_address"], node["api_address"]) for node in nodes}
 
-    await wait_for(lambda: told_addresses() == {(node.peer_address, node.api_address) for node in moved}, "the move")
+    await until(
+        lambda: told_addresses() == {(node.peer_address, node.api_address) for node in moved},
+        "the move",
+        deadline_s=DEADLINE_S,
+    )

@@ -6,7 +6,8 @@ import asyncio
 
 import pytest
 
-from tests.system.clients import Clients, new_order, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
@@ -81,7 +82,9 @@ async def test_orders_whose_node_dies_before_it_answers_are_executed_once(make_c
     orders = [new_order("alice", f"a{number}", "buy", "99.50") for number in range(40)]
     async with Clients(cluster) as clients:
         entering = [asyncio.create_task(clients.enter(first, order)) for order in orders]
-        await wait_for(lambda: any(record.is_settled for record in clients.records), "a first answer")
+        await until(
+            lambda: any(record.is_settled for record in clients.records), "a first answer", deadline_s=DEADLINE_S
+        )
         cluster.kill(first)
         for order, told in zip(orders, await asyncio.gather(*entering), strict=True):
             again = await clients.enter(second, order)

@@ -18,9 +18,11 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import NewOrder
 from raftbook.vocabulary.types import Number
-from tests.system.clients import Clients, new_order, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients, new_order
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
+from tests.system.system_cluster import DEADLINE_S
 
 pytestmark = pytest.mark.system
 
@@ -60,7 +62,7 @@ def one_more(command):
 
 
 async def exit_code(cluster, node_id) -> int:
-    await wait_for(lambda: not cluster.is_running(node_id), f"the end of {node_id}")
+    await until(lambda: not cluster.is_running(node_id), f"the end of {node_id}", deadline_s=DEADLINE_S)
     return cluster._processes[node_id].returncode
 
 

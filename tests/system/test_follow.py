@@ -17,11 +17,13 @@ from raftbook.trials.processes.local_cluster import ACME, PROJECT_FOLDER
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 from tests.support.database_copy import assert_equals_exports
-from tests.support.postgres import PASSWORD, postgres
-from tests.system.clients import Clients, accounts_of, wait_for
+from tests.support.postgres import NEEDS_POSTGRES, PASSWORD, postgres
+from tests.support.waiting import until
+from tests.system.clients import Clients, accounts_of
 from tests.system.raftbook_command import command_of, environment, raftbook
+from tests.system.system_cluster import DEADLINE_S
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, NEEDS_POSTGRES]
 
 MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
 VOLUME, FEES, PROOF = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)
@@ -68,14 +70,14 @@ async def test_the_tables_equal_the_exports_after_follower_database_and_leader_w
 
         async def goes_on():
             before = copied()
-            await wait_for(lambda: copied() > before + 20, "more trades in the database")
+            await until(lambda: copied() > before + 20, "more trades in the database", deadline_s=DEADLINE_S)
 
         async with Clients(cluster) as clients, clients.trading():
             first, second = start(), start()
-            await wait_for(lambda: log.read_text().count("up to date") == 2, "both followers")
+            await until(lambda: log.read_text().count("up to date") == 2, "both followers", deadline_s=DEADLINE_S)
             await goes_on()
             await asyncio.to_thread(server.kill)
-            await wait_for(lambda: "trying again" in log.read_text(), "that a follower notices it")
+            await until(lambda: "trying again" in log.read_text(), "that a follower notices it", deadline_s=DEADLINE_S)
             await asyncio.to_thread(server.start)
             await goes_on()
             first.kill()

@@ -10,7 +10,8 @@ import pytest
 
 from cli.display.errors import ExitCode
 from raftbook.cluster.config.cluster import LimitsConfig
-from tests.system.clients import Clients, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients
 from tests.system.pasts import assert_equal, pasts
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
@@ -71,9 +72,15 @@ async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_othe
     cluster.kill(*cluster.node_ids)
     cluster.wipe_history("n3")
     cluster.start("n3")
-    await wait_for(lambda: "no other node has all" in cluster.log_path("n3").read_text(), "that n3 goes on")
+    await until(
+        lambda: "no other node has all" in cluster.log_path("n3").read_text(), "that n3 goes on", deadline_s=DEADLINE_S
+    )
     cluster.start("n1", "n2")
-    await wait_for(lambda: "a gap of the history is filled" in cluster.log_path("n3").read_text(), "a filled gap")
+    await until(
+        lambda: "a gap of the history is filled" in cluster.log_path("n3").read_text(),
+        "a filled gap",
+        deadline_s=DEADLINE_S,
+    )
     assert_equal(await pasts(cluster))
     status = json.loads((await command(cluster, "n1", "cluster", "status")).stdout)
     assert [(node["history"], node["history_complete_from"]) for node in status["nodes"]] == [("complete", 0)] * 3

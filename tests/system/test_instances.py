@@ -14,7 +14,7 @@ from websockets.asyncio.client import connect
 from raftbook.client import RaftbookClient
 from raftbook.formats.json import command_to_json
 from tests.support.recorded_flow import INSTRUMENT, read_recorded_flow
-from tests.system.clients import wait_for
+from tests.support.waiting import until
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 
@@ -74,7 +74,7 @@ async def test_an_instance_catches_a_venue_that_is_restarted_from_old_copies(mak
     shutil.rmtree(cluster.folder / "data")
     shutil.copytree(tmp_path / "copies", cluster.folder / "data")
     cluster.start()
-    await wait_for(lambda: not cluster.is_running("alice"), "the instance to stop", DEADLINE_S)
+    await until(lambda: not cluster.is_running("alice"), "the instance to stop", deadline_s=DEADLINE_S)
     assert await cluster.terminate("alice") == {"alice": 70}
     assert "history_forked" in cluster.log_path("alice").read_text()
     assert {"checkpoint", "other-checkpoint"} < {path.name for path in (cluster.folder / "alice/evidence").iterdir()}

@@ -18,7 +18,8 @@ from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number
 from tests.support.recorded_flow import read_recorded_flow
-from tests.system.clients import Clients, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients
 from tests.system.raftbook_command import command_of, environment, raftbook
 from tests.system.stopped_nodes import replay
 from tests.system.system_cluster import DEADLINE_S
@@ -71,13 +72,15 @@ async def test_the_leader_is_killed_half_way_and_every_book_is_nasdaqs(make_clus
     file.write_bytes(b"".join(dumps(command_to_json(command)) + b"\n" for command in sent))
 
     with submitting(file, reports_file, cluster.url(follower)) as process:
-        await wait_for(lambda: line_count(reports_file) >= len(sent) // 2, "half of the reports", 2 * DEADLINE_S)
+        await until(
+            lambda: line_count(reports_file) >= len(sent) // 2, "half of the reports", deadline_s=2 * DEADLINE_S
+        )
         cluster.kill(leader)
         assert process.poll() is None, "the leader was to be killed half-way, but the input is through already"
         assert line_count(reports_file) < len(sent)
         await cluster.wait_for_leader_among(*cluster.others(leader))
         cluster.start(leader)
-        await wait_for(lambda: process.poll() is not None, "the end of raftbook submit", 2 * DEADLINE_S)
+        await until(lambda: process.poll() is not None, "the end of raftbook submit", deadline_s=2 * DEADLINE_S)
         assert process.stderr is not None
         said = process.stderr.read().decode()
         assert process.returncode == 0, said

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -18,8 +19,10 @@ pytestmark = pytest.mark.system
 
 GO_PROGRAM = Path(__file__).with_name("verify_with_go.go")
 DEBIAN = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOFLAGS": "", "CGO_ENABLED": "0"}
+HAS_GO = shutil.which("go") is not None and Path(DEBIAN["GOPATH"], "src/golang.org/x/mod/sumdb").is_dir()
 
 
+@pytest.mark.skipif(not HAS_GO, reason="needs Go and its module x/mod (Debian: golang-go golang-golang-x-mod-dev)")
 async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(make_cluster, tmp_path):
     cluster = make_cluster(**funded_market(["alice", "bob"]))
     leader = await cluster.start_and_elect()

@@ -25,6 +25,7 @@ from tests.cluster.offline.written_node import START_TIME, WrittenNode, write_co
 from tests.engine.script_commands import parse_command
 from tests.support.certificates import make_certificates
 from tests.support.contracts import CONTRACTS, XETRA, trade
+from tests.support.waiting import until
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S, SMALL_RESERVE_BYTES
 
@@ -77,9 +78,8 @@ async def open_orders(url: str, **options) -> list[str]:
 
 
 async def wait_for_log(cluster: SystemCluster, node_id: str, words: str) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while words not in cluster.log_path(node_id).read_text():  # noqa: ASYNC110 (no event tells it)
-            await asyncio.sleep(0.05)
+    log = cluster.log_path(node_id)
+    await until(lambda: words in log.read_text(), f"{words!r} in the log of {node_id}", deadline_s=DEADLINE_S)
 
 
 async def start_for_practice(cluster: SystemCluster, restored: dict) -> str:

@@ -17,7 +17,8 @@ from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, OrderStatus
 from tests.support.documented_commands import reader, steps_of
 from tests.support.earlier_release import WITH_LEVEL_3, WITH_LEVEL_5, WITHOUT_LEVELS, install_earlier_release
 from tests.support.sample_orders import ACME
-from tests.system.clients import Clients, new_order, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients, new_order
 from tests.system.pasts import assert_equal, pasts
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
@@ -71,7 +72,7 @@ async def verification_of_all(client):
 async def gets_its_history_from_the_others(cluster, node_id):
     """At least one of them runs the other release. A node that has gone back refuses its converted file first."""
     if node_id not in cluster.upgraded:
-        await wait_for(lambda: REFUSAL in cluster.log_path(node_id).read_text(), "the refusal")
+        await until(lambda: REFUSAL in cluster.log_path(node_id).read_text(), "the refusal", deadline_s=DEADLINE_S)
     cluster.kill(node_id)
     cluster.wipe_history(node_id)
     cluster.start(node_id)
@@ -127,14 +128,16 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
         cluster.upgraded.remove("n3")
         cluster.start("n3")
         # It stops since it cannot read its snapshot or its log, or it is refused.
-        await wait_for(lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal")
+        await until(
+            lambda: not cluster.is_running("n3") or is_refused(), "the end of n3, or a refusal", deadline_s=DEADLINE_S
+        )
         cluster.kill("n3")
         if commit == WITHOUT_LEVELS:
             # It is also kept out if it has no files that stop it.
             kept = cluster.data_folder("n3").rename(tmp_path / "kept")
             cluster.start("n3")
             refusal = "node n3 runs a release without feature levels"
-            await wait_for(lambda: refusal in cluster.log_path("n1").read_text(), "a refusal")
+            await until(lambda: refusal in cluster.log_path("n1").read_text(), "a refusal", deadline_s=DEADLINE_S)
             cluster.kill("n3")
             cluster.wipe("n3")
             kept.rename(cluster.data_folder("n3"))

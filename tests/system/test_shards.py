@@ -15,6 +15,7 @@ from raftbook.errors import RaftbookError
 from raftbook.trials.processes.local_cluster import ACME, free_ports
 from raftbook.vocabulary.events import EventKind, OrderEvent
 from tests.support.prepared_processes import PreparedProcess
+from tests.support.waiting import until
 from tests.system.raftbook_command import environment
 from tests.system.stopped_nodes import replay
 from tests.system.system_cluster import DEADLINE_S
@@ -79,7 +80,7 @@ async def test_a_killed_leader_of_one_shard_loses_nothing_and_does_not_disturb_t
     with gateway(tmp_path, {"north": north, "south": south}) as url:
         reports: dict[str, list[dict[str, object]]] = {"ACME": [], "BETA": []}
         async with RaftbookClient(url) as client:
-            await _until_ready(client)
+            await until(lambda: client.get("/readyz"), "the gateway", deadline_s=DEADLINE_S, ignoring=RaftbookError)
             following = asyncio.create_task(_follow(client, trades=20))
             async with client.session() as session:
 
@@ -111,17 +112,6 @@ async def test_a_killed_leader_of_one_shard_loses_nothing_and_does_not_disturb_t
         south.start(leader)
         for name, cluster, symbol in (("north", north, "ACME"), ("south", south, "BETA")):
             await _check_against_logs(cluster, name, reports[symbol])
-
-
-async def _until_ready(client: RaftbookClient) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while True:
-            try:
-                await client.get("/readyz")
-            except RaftbookError:
-                await asyncio.sleep(0.05)
-            else:
-                return
 
 
 async def _follow(client: RaftbookClient, *, trades: int) -> None:

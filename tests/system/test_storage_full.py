@@ -10,7 +10,8 @@ import pytest
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from tests.support.small_file_system import fill, small_file_system
-from tests.system.clients import POLL_S, Clients, new_order
+from tests.support.waiting import until
+from tests.system.clients import Clients, new_order
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
@@ -87,12 +88,12 @@ async def wait_for_storage(cluster: SystemCluster, *node_ids: str, full: bool) -
 
 async def wait_for_word(clients: Clients, node_id: str, *full: str) -> None:
     """Until the node has heard that those are full."""
-    async with asyncio.timeout(DEADLINE_S):
-        while True:
-            nodes = (await clients.read(node_id, "/v1/cluster")).json()["nodes"]
-            if all(node["storage_full"] for node in nodes if node["id"] in full):
-                return
-            await asyncio.sleep(POLL_S)
+
+    async def has_heard() -> bool:
+        nodes = (await clients.read(node_id, "/v1/cluster")).json()["nodes"]
+        return all(node["storage_full"] for node in nodes if node["id"] in full)
+
+    await until(has_heard, f"{node_id} to hear of the full disks", deadline_s=DEADLINE_S)
 
 
 async def statuses_of(cluster: SystemCluster) -> dict[str, Any]:

@@ -38,7 +38,8 @@ from raftbook.cluster.replication.network.messages import (
 from raftbook.security.certificate_files import CertificateFolder
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates
-from tests.system.clients import Clients, wait_for
+from tests.support.waiting import until
+from tests.system.clients import Clients
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
@@ -198,7 +199,11 @@ async def test_a_renewed_certificate_is_taken_without_a_restart(cluster: SystemC
         good = kept.certificate_file("n3").read_bytes()
         expire(kept, "n3")
         os.kill(cluster.process_id("n3"), signal.SIGHUP)
-        await wait_for(lambda: "certificates not reloaded" in cluster.log_path("n3").read_text(), "the refusal")
+        await until(
+            lambda: "certificates not reloaded" in cluster.log_path("n3").read_text(),
+            "the refusal",
+            deadline_s=DEADLINE_S,
+        )
         assert await serial_number() == before
         kept.certificate_file("n3").write_bytes(good)
 
@@ -347,7 +352,11 @@ async def test_two_thousand_idle_connections_disturb_nobody(cluster: SystemClust
             # Not all at once: the system forgets a connection that waits too long to be accepted, if nothing is sent.
             for count in range(0, IDLE_CONNECTIONS, 500):
                 await connect_silently(node.api, sources[count : count + 500], stack)
-                await wait_for(lambda: open_files(process_id) >= count + 500, "all connections at the leader")  # noqa: B023
+                await until(
+                    lambda: open_files(process_id) >= count + 500,  # noqa: B023
+                    "all connections at the leader",
+                    deadline_s=DEADLINE_S,
+                )
             await clients.progress()
             assert open_files(process_id) >= IDLE_CONNECTIONS, "all of them are still there"
             assert resident_bytes(process_id) - before < MAX_GROWTH_BYTES
@@ -357,7 +366,7 @@ async def test_two_thousand_idle_connections_disturb_nobody(cluster: SystemClust
                 await clients.progress()
             assert await cluster.wait_for_leader(deadline_s=DEADLINE_S)
         stack.close()
-        await wait_for(lambda: open_files(process_id) < 500, "the idle connections' end")
+        await until(lambda: open_files(process_id) < 500, "the idle connections' end", deadline_s=DEADLINE_S)
 
 
 async def test_whoever_trickles_a_request_is_told_to_hurry(cluster: SystemCluster, clients: Clients, folder: Path):

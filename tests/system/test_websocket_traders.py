@@ -11,8 +11,10 @@ import pytest
 from raftbook.client import LocalBook, RaftbookClient
 from raftbook.trials.processes.doors import StreamDoor
 from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower
-from tests.system.clients import PATIENT_WAIT_S, Clients, wait_for
+from tests.support.waiting import until
+from tests.system.clients import PATIENT_WAIT_S, Clients
 from tests.system.stopped_nodes import check_against_logs
+from tests.system.system_cluster import DEADLINE_S
 
 pytestmark = pytest.mark.system
 
@@ -56,8 +58,10 @@ class Reader:
     async def check(self, node, levels, queues):
         orders = await node.orders(account=self.account, status="all")
         expected = {one["order_id"]: (one["status"] == "canceled", one["filled_quantity"]) for one in orders}
-        await wait_for(lambda: self.told() == expected, f"all events of {self.account}")
-        await wait_for(lambda: self.book.sequence == levels["sequence"], f"the last book of {self.account}")
+        await until(lambda: self.told() == expected, f"all events of {self.account}", deadline_s=DEADLINE_S)
+        await until(
+            lambda: self.book.sequence == levels["sequence"], f"the last book of {self.account}", deadline_s=DEADLINE_S
+        )
         book = self.book
         assert ([*map(list, book.bids)], [*map(list, book.asks)]) == (levels["bids"], levels["asks"])
         assert book.top == (next(iter(book.bids), None), next(iter(book.asks), None))
@@ -87,7 +91,11 @@ async def test_traders_and_their_feeds_go_on_when_the_leader_is_killed(make_clus
         async with asyncio.TaskGroup() as tasks:
             following = [tasks.create_task(reader.follow()) for reader in readers]
             # The snapshots come before the first order, so that each of its events is told in an update.
-            await wait_for(lambda: all(one.messages.snapshots and one.orders.snapshots for one in readers), "snapshots")
+            await until(
+                lambda: all(one.messages.snapshots and one.orders.snapshots for one in readers),
+                "snapshots",
+                deadline_s=DEADLINE_S,
+            )
             async with clients.trading():
                 await clients.progress()
                 leader = await cluster.wait_for_leader_among(*cluster.node_ids)
@@ -98,12 +106,16 @@ async def test_traders_and_their_feeds_go_on_when_the_leader_is_killed(make_clus
                     there[:] = [door.session for door in doors if door.session and door.session.url == url]
                     return any(session.outstanding for session in there)
 
-                await wait_for(has_an_order, "an order in the leader's hands")
+                await until(has_an_order, "an order in the leader's hands", deadline_s=DEADLINE_S)
                 cluster.kill(leader)
                 await clients.progress()
                 cluster.start(leader)
                 await cluster.wait_for_role(leader, "follower", "leader")
-                await wait_for(lambda: any(session.reconnections for session in there), "a session at another node")
+                await until(
+                    lambda: any(session.reconnections for session in there),
+                    "a session at another node",
+                    deadline_s=DEADLINE_S,
+                )
                 await clients.progress()
             await cluster.wait_for_rest()
             snapshots = [await snapshots_at(clients.at(node_id)) for node_id in cluster.node_ids]

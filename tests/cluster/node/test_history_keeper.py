@@ -30,10 +30,10 @@ from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import DAY_NS, Number
 from tests.support.memory_node import MemoryNode
-from tests.support.raw_http import until
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.server import serve
 from tests.support.single_node import single_node
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from pathlib import Path

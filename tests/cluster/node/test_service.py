@@ -26,6 +26,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, Tim
 from tests.support.direct_history import DirectHistory
 from tests.support.memory_node import START_TIME, InlineWorker
 from tests.support.small_file_system import fill, small_file_system
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -255,7 +256,7 @@ async def test_a_leader_goes_by_the_clocks_of_its_peers_and_says_that_its_own_is
             service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
             service.on_message(peer, WallClockMessage(WallClock()()))
         assert abs(service.log_time_now - WallClock()()) < 1_000_000_000
-        await wait_until(lambda: "clock is wrong" in [entry["event"] for entry in logs])
+        await until(lambda: "clock is wrong" in [entry["event"] for entry in logs])
     (told,) = [entry for entry in logs if entry["event"] == "clock is wrong"]
     assert (told["clock_of"], round(told["ahead_s"])) == ("n1", 3600)
     assert round(service.status().clock_ahead_s) == 3600
@@ -280,7 +281,7 @@ async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(
     clock.ahead_ns = 0
     with capture_logs() as logs:
         (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
-        await wait_until(lambda: logs)
+        await until(lambda: logs)
     assert report.execution is not None
     assert report.execution.accepted
     assert [entry["event"] for entry in logs] == ["log time is ahead of the clocks, since a wrong clock took it along"]
@@ -336,25 +337,19 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
         assert disk.reserve_bytes() == 1 << 20
         service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
         ballast = fill(tmp_path)
-        await wait_until(lambda: service.status().storage_full)
+        await until(lambda: service.status().storage_full)
         assert service._snapshots.writer.is_busy, "the reserve is whole, so there is no need yet"
         disk.create("other", may_use_reserve=True)
         disk.append("other", bytes(10_000), may_use_reserve=True)
-        await wait_until(lambda: not service._snapshots.writer.is_busy)
+        await until(lambda: not service._snapshots.writer.is_busy)
 
         ballast.unlink()
-        await wait_until(lambda: not service.status().storage_full)
+        await until(lambda: not service.status().storage_full)
         (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
         assert report.execution is not None
         assert disk.reserve_bytes() == 1 << 20
         assert not failures
         await service.stop()
-
-
-async def wait_until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 (a node tells this by its state alone)
-            await asyncio.sleep(0.005)
 
 
 async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
@@ -371,7 +366,7 @@ async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
         await service.submit([RaiseLevel(NEWEST_LEVEL + 1)], wait_s=5.0)
     assert service.state.exchange.orders() == []
     (raised,) = await service.submit([RaiseLevel(2)], wait_s=5.0)
-    await wait_until(lambda: service.state.exchange.nodes)
+    await until(lambda: service.state.exchange.nodes)
     (added,) = await service.submit([node], wait_s=5.0)
     assert raised.execution.accepted
     assert added.execution.accepted
@@ -388,7 +383,7 @@ async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_s
     service.on_message("n2", NodeReport(0, "observer", None, 0, 0, 0, 0, "", ready=False, storage_full=False))
     assert not failures, "it is new, and waits to be added"
     peers.foreign["n3"] = "it has another id"
-    await wait_until(lambda: failures)
+    await until(lambda: failures)
     assert "n1 has the only vote, but has never heard of n3, which has a log" in str(failures[0])
     await service.stop()
 

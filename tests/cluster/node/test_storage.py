@@ -18,9 +18,9 @@ from raftbook.cluster.replication.storage.storage_space import DiskWatch, Storag
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog, inspect
 from raftbook.errors import StateDivergedError, StorageError
 from raftbook.trials.simulation.world.disk import PowerLossError, SimulatedDisk
+from tests.support.waiting import block_until, until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo
@@ -39,12 +39,6 @@ class SlowDisk(SimulatedDisk):
     def sync(self, name: str) -> None:
         assert self.gate.wait(10)
         super().sync(name)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 (a state that tells nobody of its changes)
-            await asyncio.sleep(0.002)
 
 
 class Watch(DiskWatch):
@@ -204,11 +198,7 @@ def any_index(_index: int) -> bool:
 
 
 def wait_for_snapshot(writer: SnapshotWriter) -> SnapshotInfo:
-    deadline = time.monotonic() + 10
-    while (info := writer.poll(any_index)) is None:
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
-    return info
+    return block_until(lambda: writer.poll(any_index), "the snapshot")
 
 
 class TestSnapshotWriter:

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import closing
 from http.client import HTTPConnection
 
@@ -14,15 +13,11 @@ import pytest
 
 from raftbook.errors import ConfigError, ProblemError
 from raftbook.sandbox import Sandbox
+from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.system
 
-
-def wait_for(condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+DEADLINE_S = 120
 
 
 def refuses(url):
@@ -46,10 +41,10 @@ def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, progra
             assert told == {"url": url, "urls": [url], "fix_address": fix, "fix_addresses": [fix], "seed": 7}
             assert told["url"].startswith("http://127.0.0.1:")
             bot = program_at(told["url"])
-            wait_for(lambda: bot.prices() != {"BTCUSDT": "60000.00000000"})
+            block_until(lambda: bot.prices() != {"BTCUSDT": "60000.00000000"}, deadline_s=DEADLINE_S)
         finally:
             process.send_signal(ending)
-    wait_for(lambda: refuses(told["url"]))
+    block_until(lambda: refuses(told["url"]), deadline_s=DEADLINE_S)
     assert ending is signal.SIGKILL or list(tmp_path.iterdir()) == []
 
 
@@ -73,7 +68,7 @@ def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_sta
             trades = bot.http.get("/api/v3/trades", params={"symbol": "BTCUSDT", "limit": 1000}).json()
             return [float(trade["price"]) for trade in trades]
 
-        wait_for(lambda: traded()[-3:] == [36_500.5] * 3)
+        block_until(lambda: traded()[-3:] == [36_500.5] * 3, deadline_s=DEADLINE_S)
         assert {42_100, 41_000, 43_000.01, 30_000, 37_000, 35_000} <= set(traded())
         assert min(traded()) == 30_000
 
@@ -96,13 +91,13 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
             asked = leader if asks_leader else next(node for node in bots if node != leader)
             killed = bots[asked].http.post("/sandbox/faults", json={"kind": "kill_leader", "seconds": 600})
             down = str(bots[killed.json()["killed"]].http.base_url)
-            wait_for(lambda down=down: refuses(down))
+            block_until(lambda down=down: refuses(down), deadline_s=DEADLINE_S)
             with pytest.raises(ProblemError, match="not back yet"):
                 sandbox.fail("kill_leader")
             sandbox.set_price("BTCUSDT", 58_000 + asks_leader)
             sandbox.end_faults()
             assert not refuses(down)
-        wait_for(lambda: [len(bot.open_orders()) for bot in bots.values()] == [1, 1, 1])
+        block_until(lambda: [len(bot.open_orders()) for bot in bots.values()] == [1, 1, 1], deadline_s=DEADLINE_S)
         sandbox.fail("kill_leader", seconds=600)
         sandbox.reset()
         assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00000000"}, [])] * 3

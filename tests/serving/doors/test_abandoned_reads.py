@@ -12,8 +12,9 @@ from websockets.asyncio.client import connect
 from raftbook.formats.json import command_from_json, dumps
 from tests.support.memory_node import MemoryNode
 from tests.support.money import MONEY
-from tests.support.raw_http import everything_from, until
+from tests.support.raw_http import everything_from
 from tests.support.server import serve, with_binance
+from tests.support.waiting import until
 
 
 class SlowNode(MemoryNode):

@@ -31,6 +31,7 @@ from tests.support.money import MONEY
 from tests.support.sample_orders import bracket
 from tests.support.server import free_listener, serve, with_binance
 from tests.support.stream_client import open_deaf_stream
+from tests.support.waiting import until
 
 ALWAYS = 10**9
 
@@ -213,11 +214,6 @@ FEEDS = {
     },
 }
 """By path: the message that subscribes to something that each order of alice changes."""
-
-
-async def until(condition) -> None:
-    while not condition():  # noqa: ASYNC110 (no event tells it)
-        await asyncio.sleep(0.001)
 
 
 @asynccontextmanager

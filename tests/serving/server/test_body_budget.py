@@ -26,9 +26,9 @@ from tests.support.raw_http import (
     is_alive,
     serving,
     told,
-    until,
 )
 from tests.support.sample_orders import ACME
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from raftbook.serving.server.server import BoundedServer

@@ -37,9 +37,9 @@ from tests.support.raw_http import (
     is_alive,
     serving,
     told,
-    until,
 )
 from tests.support.server import connected_to
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -20,9 +20,9 @@ from tests.support.raw_http import (
     frame,
     serving,
     told,
-    until,
 )
 from tests.support.sample_orders import ACME
+from tests.support.waiting import until
 
 OFFER = b"connection: Upgrade, HTTP2-Settings\r\nupgrade: h2c\r\nhttp2-settings: AAMAAABk\r\n"
 COMMANDS = json.dumps([{"op": "add_instrument", **ACME}]).encode()

@@ -13,13 +13,14 @@ import traceback
 from typing import TYPE_CHECKING
 
 from raftbook.trials.processes.doors import DOORS
+from tests.support.waiting import until
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.members import change_voters
 from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.watching import watching
-from tests.system.clients import POLL_S, Clients, new_order, wait_for
+from tests.system.clients import POLL_S, Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
@@ -99,7 +100,7 @@ async def _live(
                         await chaos.run(schedule)
                         chaos.heal()
                     outcome.liveness_s = await live_again(cluster, clients)
-                    await wait_for(lambda: observer.observations, "a status of a node")
+                    await until(lambda: observer.observations, "a status of a node", deadline_s=DEADLINE_S)
                 gap_began, outcome.longest_gap_s = _longest_gap(clients, began, time.monotonic())
                 chaos.tell(f"no answer for {outcome.longest_gap_s:.2f} s, the longest gap", at=gap_began)
                 if sabotage is not None:

@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import TYPE_CHECKING
 
-from tests.system.clients import wait_for
+from tests.support.waiting import until
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 
@@ -51,7 +51,9 @@ async def _remove(cluster: ChaosCluster, chaos: Chaos, *, spared: str | None) ->
     node_id = chaos.leader if chaos.leader in others else others[-1]
     cluster.lives[node_id].was_removed = True
     await _operate(cluster, "remove-node", node_id)
-    await wait_for(lambda: node_id not in cluster.node_ids, f"the end of {node_id}, which was removed")
+    await until(
+        lambda: node_id not in cluster.node_ids, f"the end of {node_id}, which was removed", deadline_s=DEADLINE_S
+    )
 
 
 async def _operate(cluster: ChaosCluster, command: str, node_id: str) -> None:

@@ -16,11 +16,12 @@ import pytest
 
 from raftbook.trials.processes.doors import DOORS
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tests.support.waiting import until
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.life import live, live_again
 from tests.system.chaos.schedule import FaultKind, Schedule, draw_schedule
-from tests.system.clients import Clients, wait_for
+from tests.system.clients import Clients
 from tests.system.raftbook_command import environment
 
 pytestmark = pytest.mark.campaign
@@ -111,7 +112,7 @@ def highest_index(statuses):
 async def test_a_node_that_an_outsider_kills_is_found_out(tmp_path, capabilities):
     async def kill_unasked(cluster):
         os.kill(cluster.process_id("n2"), signal.SIGKILL)
-        await wait_for(lambda: not cluster.is_running("n2"), "the end of n2")
+        await until(lambda: not cluster.is_running("n2"), "the end of n2", deadline_s=60)
         cluster.start("n2")
 
     nothing = Schedule(seed=1, kinds=(), witness=None, faults=())

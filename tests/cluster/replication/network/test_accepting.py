@@ -17,13 +17,13 @@ from raftbook.basics.listening import Acceptor, connect_protocol
 from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
 from tests.support.certificates import make_certificates
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
 HOST = "127.0.0.1"
-DEADLINE_S = 10.0
 
 
 class PoorListener(socket.socket):
@@ -37,12 +37,6 @@ class PoorListener(socket.socket):
             self.failures -= 1
             raise OSError(self.error, "injected")
         return super().accept()
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110 (what is waited for is told to nobody)
-            await asyncio.sleep(0.002)
 
 
 @pytest.fixture

@@ -21,8 +21,9 @@ from raftbook.cluster.replication.network.inquiry import inquire
 from raftbook.cluster.replication.network.messages import SETTINGS_LEVEL, SETTINGS_VERSION, Refusal, decode_handshake
 from raftbook.cluster.replication.network.settings import differences, why_weaker
 from raftbook.cluster.replication.storage.log_segments import Identity
-from tests.cluster.replication.network.test_transport import CLUSTER, HOST, NOWHERE, Stranger, start_node, until  # noqa: F401
+from tests.cluster.replication.network.test_transport import CLUSTER, HOST, NOWHERE, Stranger, start_node  # noqa: F401
 from tests.support.memory_node import MemoryNode, make_config
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real_loop
 

@@ -39,6 +39,7 @@ from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -50,14 +51,6 @@ HOST = "127.0.0.1"
 PEER_EPOCH = 77
 DEADLINE_S = 10.0
 NOWHERE = (HOST, 1)
-
-
-async def until(condition: Callable[[], object], what: str = "the condition") -> None:
-    """Wait until `condition` holds; fail after a deadline."""
-    deadline_s = asyncio.get_running_loop().time() + DEADLINE_S
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline_s, f"{what} did not come about in {DEADLINE_S} s"
-        await asyncio.sleep(0.002)
 
 
 def free_port() -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ssl
 import subprocess
@@ -13,13 +12,12 @@ from structlog.testing import capture_logs
 
 from raftbook.cluster.replication.network.messages import Message, TermNotice
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
 HOST = "127.0.0.1"
-DEADLINE_S = 10.0
 
 
 @pytest.fixture(scope="session")
@@ -50,13 +48,6 @@ def contexts(folder: Path, name: str) -> TlsContexts:
         context.load_verify_locations(folder / "ca.pem")
         context.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
     return TlsContexts(accepting, dialling)
-
-
-async def until(condition: Callable[[], object]) -> None:
-    deadline_s = asyncio.get_running_loop().time() + DEADLINE_S
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline_s, f"not within {DEADLINE_S} s"
-        await asyncio.sleep(0.002)
 
 
 async def start_node(

@@ -1,6 +1,6 @@
 """raftbook's peer network in a process that strangers leave without a file descriptor; run as a process of its own.
 
-Prints whether it had none left, and whether its peer was connected once the strangers were gone.
+Fails unless it runs out of descriptors, and connects to its peer once the strangers are gone.
 """
 
 from __future__ import annotations
@@ -17,15 +17,14 @@ from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from tests.cluster.replication.pysyncobj_faults.limits import leave_descriptors, start_flood
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
 
     from tests.cluster.replication.pysyncobj_faults.limits import Flood
 
 HOST = "127.0.0.1"
-DEADLINE_S = 10.0
 
 
 def make_transport(node_id: str, peer: str, port: int, listener: socket.socket) -> TcpPeerTransport:
@@ -46,13 +45,6 @@ def make_transport(node_id: str, peer: str, port: int, listener: socket.socket) 
     )
 
 
-async def until(condition: Callable[[], object]) -> bool:
-    deadline_s = asyncio.get_running_loop().time() + DEADLINE_S
-    while not condition() and asyncio.get_running_loop().time() < deadline_s:  # noqa: ASYNC110 (anything may change it)
-        await asyncio.sleep(0.005)
-    return bool(condition())
-
-
 async def serve(listener: socket.socket, peers_listener: socket.socket, flood: Flood) -> None:
     refusals: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _loop, context: refusals.append(context.get("exception")))
@@ -60,16 +52,16 @@ async def serve(listener: socket.socket, peers_listener: socket.socket, flood: F
     node = make_transport("n2", "n1", peers_listener.getsockname()[1], listener)
     await node.start()
     leave_descriptors(20)
-    is_out = await until(lambda: refusals or not has_descriptor())
+    await until(lambda: refusals or not has_descriptor(), "the last descriptor to be taken")
     flood.end()
     peer = make_transport("n1", "n2", port, peers_listener)
-    await until(lambda: not node._strangers)
+    await until(lambda: not node._strangers, "the strangers to leave")
     await peer.start()
-    is_connected = await until(lambda: peer.connected and node.connected)
+    await until(lambda: peer.connected and node.connected, "the connection to the peer")
     assert all(isinstance(error, OSError) and error.errno == errno.EMFILE for error in refusals), refusals
     await peer.stop()
     await node.stop()
-    print(f"out of descriptors: {is_out}, connected afterwards: {is_connected}")
+    print("out of descriptors, and connected afterwards")
 
 
 def has_descriptor() -> bool:

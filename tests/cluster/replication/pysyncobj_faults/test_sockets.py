@@ -104,4 +104,4 @@ class TestConnections:
         command = [sys.executable, "-m", "tests.cluster.replication.pysyncobj_faults.flooded_transport", loop]
         result = subprocess.run(command, cwd=PROJECT_ROOT, capture_output=True, text=True, check=False, timeout=60)
         assert result.returncode == 0, result.stderr
-        assert result.stdout.splitlines()[-1] == "out of descriptors: True, connected afterwards: True"
+        assert result.stdout.splitlines()[-1] == "out of descriptors, and connected afterwards"

@@ -17,6 +17,7 @@ from tests.support.feed_followers import BookFollower
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_deaf_stream, open_stream
 from tests.support.stream_market import open_stream_market
+from tests.support.waiting import until
 
 SUBSCRIPTION = {"channel": "book", "symbol": "ACME"}
 
@@ -67,17 +68,16 @@ async def test_the_server_pings_and_closes_who_does_not_answer():
     async with open_stream_market() as market, open_stream(market.url, ping_interval=None) as client:
         [protocol] = websockets_of_the_node()
 
-        async def look_until(condition) -> None:
-            async with asyncio.timeout(websocket_protocol.PING_INTERVAL_S + websocket_protocol.PONG_TIMEOUT_S + 5):
-                while not condition():
-                    protocol.close_if_overdue()  # As the server does every so often.
-                    await asyncio.sleep(1)
+        async def look(_pause_s) -> None:
+            protocol.close_if_overdue()  # As the server does every so often.
+            await asyncio.sleep(1)
 
-        heard_at = protocol._heard_at
-        await look_until(lambda: protocol._heard_at > heard_at)  # The client says nothing but its answers to pings.
+        deadline_s = websocket_protocol.PING_INTERVAL_S + websocket_protocol.PONG_TIMEOUT_S + 5
+        heard_at = protocol._heard_at  # The client says nothing but its answers to pings.
+        await until(lambda: protocol._heard_at > heard_at, "a pong", deadline_s=deadline_s, pause=look)
         assert (await client.ask("ping"))["type"] == "pong"
         client.connection.transport.pause_reading()
-        await look_until(lambda: not protocol.is_open)
+        await until(lambda: not protocol.is_open, "the server to close", deadline_s=deadline_s, pause=look)
         client.connection.transport.abort()
 
 
