@@ -31,6 +31,7 @@ from raftbook.vocabulary import (
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.command_bytes import first_level
 from raftbook.vocabulary.commands import (
+    COMMAND_CLASSES,
     AddAsset,
     AddInstrument,
     AddNode,
@@ -50,6 +51,7 @@ from raftbook.vocabulary.commands import (
     ReplaceOrder,
     RevokeKey,
     Run,
+    SetAccountLimits,
     SetAccountStatus,
     SetCredit,
     SetFees,
@@ -113,6 +115,7 @@ from raftbook.vocabulary.types import (
     Reason,
     Role,
     SelfTradePrevention,
+    SelfTrades,
     Side,
     TimeInForce,
     TradingStatus,
@@ -937,7 +940,7 @@ COMMAND_TYPES |= {SetStatus: 6, Tick: 7, Uncross: 8, CreateKey: 9, RevokeKey: 10
 COMMAND_TYPES |= {RaiseLevel: 11, AddNode: 12, PromoteNode: 13, RemoveNode: 14}
 COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees: 19, SetCredit: 20}
 COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
-COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27}
+COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27, SetAccountLimits: 28}
 
 
 def as_it_stands(event):
@@ -960,9 +963,8 @@ def as_it_stands(event):
 def without_later_fields(command):
     if isinstance(command, NewList):
         return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
-    return shortened(
-        command, {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23)}.get(type(command), [len(command)])
-    )
+    lengths = {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23, 24), AddNode: (6, 7)}
+    return shortened(command, lengths.get(type(command), [len(command)]))
 
 
 def shortened(fields, lengths):
@@ -997,6 +999,25 @@ def test_the_names_of_an_order_are_read_by_hand_as_the_general_decoder_reads_the
 @given(st.lists(events, max_size=5))
 def test_events_are_encoded_as_they_stand_in_messagepack(some_events):
     assert msgspec.msgpack.decode(encode_events(some_events)) == [3, *map(as_it_stands, some_events)]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        AddNode("n1", "a:1", "a:2"),
+        AddNode("n1", "a:1", "a:2", signing_key="A" * 43),
+        AddInstrument("A", 0, 0, Number(1, 0), Number(1, 0), self_trades=next(iter(SelfTrades))),
+        SetAccountLimits(allowance=1),
+    ],
+    ids=["node", "node with a key", "self_trades", "account limits"],
+)
+def test_a_refusal_repeats_the_later_fields_of_its_command_only_if_they_are_set(command):
+    refusal = Rejection(EventKind.COMMAND_REJECTED, None, None, 1, 0, command, Reason.MALFORMED)
+    assert msgspec.msgpack.decode(encode_events([refusal])) == [3, as_it_stands(refusal)]
+
+
+def test_the_naive_form_knows_every_command():
+    assert list(COMMAND_TYPES) == list(COMMAND_CLASSES)
 
 
 def written(write, value):

@@ -11,6 +11,7 @@ from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, OTHER, Request
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
+from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import NEWEST_LEVEL, VENUE_LEVEL
 from tests.support.effort import tries
 from tests.support.strategies import commands
@@ -64,7 +65,7 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
         assert or_none(request.expire_time) == command.expire_time
         for name in ("price", "quantity", "stop_price", "display_quantity", "spend"):
             expected = getattr(command, name, None)
-            if name == "quantity" and getattr(command, "spend", None) is not None:
+            if name == "quantity" and isinstance(command, NewOrder) and expected == NO_QUANTITY:
                 expected = None
             mantissa = getattr(request, name)
             number = None if mantissa == NONE else (mantissa, getattr(request, f"{name}_decimals"))
@@ -74,6 +75,12 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
 @given(commands)
 def test_every_field_is_read(command):
     assert_read_as(encode_command(command), command)
+
+
+@pytest.mark.parametrize("amount", ["spend", "proceeds"])
+def test_an_order_for_an_amount_has_no_quantity(amount):
+    order = ORDER._replace(quantity=NO_QUANTITY, **{amount: Number(1, 0)})
+    assert_read_as(encode_command(order), order)
 
 
 @settings(max_examples=tries(200))
