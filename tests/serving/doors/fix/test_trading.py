@@ -304,6 +304,18 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
         assert len(venue.node.state.exchange.orders()) == 260
 
 
+async def test_a_resent_mass_cancel_runs_again_when_no_kept_report_has_answered_it():
+    async with Venue() as venue:
+        venue.shrink(1)
+        client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
+        await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
+        await check(client, [BUY.format("b").replace("38=5", "38=500")], "150=0")
+        while venue.node.state.exchange.sessions.get(1).outbox.first <= 3:
+            sell(venue, 1)
+            await check(client, [], "150=F")
+        await check(client, [cancel_all + "|97=Y"], "150=4|11=b", "35=r|533=1")
+
+
 async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
     async with Venue() as venue:
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
