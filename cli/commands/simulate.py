@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -20,14 +20,25 @@ if TYPE_CHECKING:
 
     from raftbook.trials.simulation.campaign import Summary
     from raftbook.trials.simulation.life import Life
-    from raftbook.trials.simulation.remedies import Finding
+    from raftbook.trials.simulation.mix import Focus
+    from raftbook.trials.simulation.remedies import Finding, Remedy
 
 app = typer.Typer()
 
 DEFAULT_SEEDS: Final = 20
 LINE_EVERY_LIVES: Final = 50
 MAX_NODES: Final = 9
-COUNTS: Final = ("faults", "crash_points", "halts", "beyond_help", "disk_operations", "events")
+COUNTS: Final = (
+    "features",
+    "faults",
+    "crash_points",
+    "halts",
+    "recoveries",
+    "beyond_help",
+    "disk_operations",
+    "commands",
+    "events",
+)
 """What a summary counts by name."""
 TABLE_BEGINS: Final = "<!-- remedies -->\n"
 TABLE_ENDS: Final = "<!-- end of remedies -->\n"
@@ -61,6 +72,7 @@ def simulate(
     """
     from raftbook.engine import is_compiled
     from raftbook.trials.simulation.life import DEFAULT_STEPS
+    from raftbook.trials.simulation.remedies import without as switched_off
 
     if nodes is not None and nodes > MAX_NODES:
         raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
@@ -76,15 +88,16 @@ def simulate(
     jobs = jobs if jobs is not None else os.cpu_count() or 1
     if remedies:
         raise typer.Exit(_find_faults(jobs, write, output))
-    with _switched_off(without):
+    remedy = None if without is None else _remedy_named(without)
+    with nullcontext() if remedy is None else switched_off(remedy):
         if story:
             assert seed is not None
-            raise typer.Exit(_tell_story(seed, steps, nodes, accidents))
+            raise typer.Exit(_tell_story(seed, steps, _focus(nodes, accidents, remedy), accidents))
         first = seed if seed is not None else 1
         default_count = 1 if seed is not None else DEFAULT_SEEDS
         count = seeds if seeds is not None else default_count
         # A remedy is switched off in this process only, so no others may run.
-        raise typer.Exit(_run(first, count, nodes, steps, jobs if without is None else 1, accidents, without, output))
+        raise typer.Exit(_run(first, count, nodes, steps, jobs if remedy is None else 1, accidents, remedy, output))
 
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
@@ -97,16 +110,22 @@ def _become_plain_python(context: typer.Context) -> NoReturn:
     os.execve(command[0], command, with_import_path(dict(os.environ)))  # noqa: S606 (itself)
 
 
-def _switched_off(name: str | None) -> AbstractContextManager[None]:
-    from raftbook.trials.simulation import remedies
+def _remedy_named(name: str) -> Remedy:
+    from raftbook.trials.simulation.remedies import REMEDIES
 
-    if name is None:
-        return nullcontext()
-    remedy = next((remedy for remedy in remedies.REMEDIES if remedy.name == name), None)
+    remedy = next((remedy for remedy in REMEDIES if remedy.name == name), None)
     if remedy is None:
-        names = "; ".join(remedy.name for remedy in remedies.REMEDIES)
+        names = "; ".join(remedy.name for remedy in REMEDIES)
         raise WrongUsageError(f"there is no remedy '{name}'; --without takes one of: {names}")
-    return remedies.without(remedy)
+    return remedy
+
+
+def _focus(nodes: int | None, accidents: bool, remedy: Remedy | None) -> Focus:
+    """With --without, the lives are those of --remedies. So the seeds that it names can be repeated."""
+    from raftbook.trials.simulation.mix import NO_FOCUS
+
+    focus = remedy.focus if remedy is not None and remedy.life is _life(accidents) else NO_FOCUS
+    return focus._replace(member_count=nodes or focus.member_count)
 
 
 def _life(accidents: bool) -> Life:
@@ -123,7 +142,7 @@ def _run(
     steps: int,
     jobs: int,
     accidents: bool,
-    without: str | None,
+    remedy: Remedy | None,
     output: OutputFormat | None,
 ) -> int:
     from raftbook.trials.simulation.campaign import Violation, run_campaign
@@ -138,21 +157,23 @@ def _run(
             if isinstance(outcome, Violation):
                 size = "" if nodes is None else f" --nodes {nodes}"
                 size += " --accidents" if accidents else ""
-                remedy = "" if without is None else f' --without "{without}"'
-                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size}{remedy} --story`"
+                size += "" if remedy is None else f' --without "{remedy.name}"'
+                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size} --story`"
                 tell(f"seed {outcome.seed} broke a promise: {outcome.summary}; repeat it with {again}")
             if done % LINE_EVERY_LIVES == 0 and not sys.stderr.isatty():
                 tell(f"{done} of {count} lives")
 
-        seeds = range(first, first + count)
+        seeds, focus = range(first, first + count), _focus(nodes, accidents, remedy)
         summary = run_campaign(
-            seeds, steps=steps, member_count=nodes, processes=min(jobs, count), life=_life(accidents), on_life=on_life
+            seeds, steps=steps, focus=focus, processes=min(jobs, count), life=_life(accidents), on_life=on_life
         )
     print_result(_document(summary, first, steps), output, _view)
     return 1 if summary.violations else 0
 
 
 def _document(summary: Summary, first: int, steps: int) -> Json:
+    from raftbook.trials.simulation.reach import never_seen, refused_shares
+
     return {
         "first_seed": first,
         "lives": summary.lives,
@@ -167,6 +188,9 @@ def _document(summary: Summary, first: int, steps: int) -> Json:
         "checks": summary.checks,
         "longest_recovery_s": round(max(summary.recoveries_s, default=0.0), 3),
         "longest_convergence_s": round(max(summary.convergences_s, default=0.0), 3),
+        "longest_honest_wait": summary.longest_honest_wait,
+        "never_seen": never_seen(summary),
+        "refused_shares": {reason: round(share, 4) for reason, share in refused_shares(summary).items()},
         **{name: dict(sorted(getattr(summary, name).items())) for name in COUNTS},
         "violations": [violation._asdict() for violation in summary.violations],
     }
@@ -182,7 +206,9 @@ def _view(document: Json) -> Group:
         table.add_row(name.replace("_", " "), f"{document[name]:,}")
     table.add_row("checks while it happened", f"{document['checks']:,}", end_section=True)
     prefixes = {
+        "features": "lives with: ",
         "events": "event: ",
+        "recoveries": "",
         "faults": "",
         "crash_points": "killed just before: ",
         "halts": "halted or refused: ",
@@ -200,13 +226,18 @@ def _view(document: Json) -> Group:
             f" When all had healed, orders were executed again within {document['longest_recovery_s']:.1f} s, and all "
             f"nodes stood at the same within {document['longest_convergence_s']:.1f} s."
         )
-    return Group(table, note)
+    if document["longest_honest_wait"]:
+        note += f" Behind a heavy trader, others waited for at most {document['longest_honest_wait']} entries."
+    for reason, share in list(document["refused_shares"].items())[:1]:
+        note += f" The most common refusal, {reason}, hit {share:.1%} of the orders."
+    unseen = [f"Never seen {kind}: {', '.join(names)}." for kind, names in document["never_seen"].items() if names]
+    return Group(table, note, *unseen)
 
 
-def _tell_story(seed: int, steps: int, nodes: int | None, accidents: bool) -> int:
+def _tell_story(seed: int, steps: int, focus: Focus, accidents: bool) -> int:
     told: list[str] = []
     try:
-        outcome = _life(accidents)(seed, steps=steps, member_count=nodes, story=told)
+        outcome = _life(accidents)(seed, steps=steps, focus=focus, story=told)
     except AssertionError as error:
         code, end = 1, f"seed {seed} broke a promise: {type(error).__name__}: {error}"
     else:

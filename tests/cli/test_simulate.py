@@ -33,6 +33,7 @@ def test_a_table_for_people(raftbook):
     assert finished.exit_code == 0
     assert "violations" in finished.stdout
     assert "Seeds 1 to 2, 10 steps each." in finished.stdout
+    assert "Never seen reasons: " in finished.stdout
 
 
 def test_a_story_tells_what_happens(raftbook):

@@ -6,7 +6,6 @@ only found at addresses that somebody knows.
 
 from __future__ import annotations
 
-import random
 from collections import Counter
 from collections.abc import Callable
 from typing import Final
@@ -17,13 +16,12 @@ from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_i
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.trials.simulation.accident_checks import AccidentChecks
 from raftbook.trials.simulation.clients import hand_in
-from raftbook.trials.simulation.faults import add_node
-from raftbook.trials.simulation.life import DEFAULT_STEPS, NEVER, Outcome, draw_writing
+from raftbook.trials.simulation.life import DEFAULT_STEPS, Outcome
+from raftbook.trials.simulation.mix import NEVER, NO_FOCUS, Focus, draw_writing, random_of
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME
 from raftbook.trials.simulation.world.node import SimulatedNode
-from raftbook.trials.simulation.world.settings import ClusterSettings
-from raftbook.vocabulary import encode_command
+from raftbook.trials.simulation.world.settings import ClusterSettings, add_node, founders_of
 from raftbook.vocabulary.commands import Command, RaiseLevel, RemoveNode, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
@@ -39,7 +37,7 @@ Files = dict[str, bytes]
 class Operator:
     """Each seed has some of the accidents, and some ordinary work and faults between them."""
 
-    def __init__(self, cluster: SimulatedCluster, checks: AccidentChecks) -> None:
+    def __init__(self, cluster: SimulatedCluster, checks: AccidentChecks, only: tuple[str, ...] | None = None) -> None:
         self._cluster = cluster
         self._checks = checks
         self._random = cluster.random
@@ -54,7 +52,7 @@ class Operator:
             "start a folder twice": lambda: self._start_twice(recovers=False),
             "start from an old copy": self._go_back,
         }
-        chosen = self._random.sample(sorted(accidents), self._random.randint(1, 3))
+        chosen = only or self._random.sample(sorted(accidents), self._random.randint(1, 3))
         self._menu: dict[str, tuple[float, Callable[[], bool | None]]] = {
             **{name: (2 / len(chosen), accidents[name]) for name in chosen},
             "copy a folder": (2, self._copy),
@@ -207,30 +205,31 @@ class Operator:
 
 def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
     """In two of five lives, the cluster begins at a feature level without ids."""
-    draw = random.Random(f"{seed}/settings")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
+    draw = random_of(seed, "settings")
     count = draw.choice((3, 3, 3, 3, 5, 1))
     count = member_count or count
-    return ClusterSettings(
+    settings = ClusterSettings(
         member_count=count,
         raft=RaftSettings(heartbeat_s=0.12, append_limit_bytes=draw.choice((200, 1 << 20))),
         snapshot_entries=draw.choice((10, 30, NEVER)),
         retain_entries=draw.randrange(7),
-        founders=tuple(encode_command(add_node(f"n{number}", is_voter=True)) for number in range(1, count + 1)),
+        founders=founders_of(count),
         earlier_releases=draw.choice((0, 0, 0, MOST_MACHINES, MOST_MACHINES)),
         earlier_level=ID_LEVEL - 1,
         longest_installation_s=draw.choice((0.0, 0.5)),
     )
+    return draw_writing(draw, settings)
 
 
 def live_with_accidents(
-    seed: int, *, steps: int = DEFAULT_STEPS, member_count: int | None = None, story: list[str] | None = None
+    seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
 ) -> Outcome:
     """As `life.live`. The cluster need not work at the end."""
-    settings = draw_writing(seed, draw_settings(seed, member_count))
+    settings = draw_settings(seed, focus.member_count)
     with SimulatedCluster(seed=seed, settings=settings, checks=AccidentChecks) as cluster:
         cluster.story, checks = story, cluster.checks
         assert isinstance(checks, AccidentChecks)
-        operator = Operator(cluster, checks)
+        operator = Operator(cluster, checks, focus.faults)
         if cluster.random.random() < 0.8:
             cluster.settle()
         operator.act(steps)

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from raftbook.basics.child_processes import spawning
 from raftbook.trials.simulation.life import Figures, Life, Outcome, live
+from raftbook.trials.simulation.mix import Focus
 
 SEEDS_AT_ONCE = 5
 """A process gets so many at a time. That keeps its overhead low, and still shows progress often."""
@@ -34,6 +35,7 @@ class Summary(Figures):
     lives: int = 0
     recoveries_s: list[float] = field(default_factory=list)
     convergences_s: list[float] = field(default_factory=list)
+    longest_honest_wait: int = 0
     violations: list[Violation] = field(default_factory=list)
 
     def add(self, outcome: Outcome | Violation) -> None:
@@ -43,16 +45,17 @@ class Summary(Figures):
             return
         for figure in fields(Figures):
             setattr(self, figure.name, getattr(self, figure.name) + getattr(outcome, figure.name))
+        self.longest_honest_wait = max(self.longest_honest_wait, outcome.honest_wait)
         self.recoveries_s.append(outcome.recovery_s)
         self.convergences_s.append(outcome.convergence_s)
 
 
-def live_or_tell(seed: int, steps: int, member_count: int | None, life: Life = live) -> Outcome | Violation:
+def live_or_tell(seed: int, steps: int, focus: Focus, life: Life = live) -> Outcome | Violation:
     """Like `life`, but returns a broken promise, or a bug of the simulator, instead of raising it."""
     # The objects of a life refer to each other, so none can be freed before its end.
     gc.disable()
     try:
-        return life(seed, steps=steps, member_count=member_count)
+        return life(seed, steps=steps, focus=focus)
     except Exception as error:  # noqa: BLE001 (whatever it is, it is what a campaign looks for)
         first_line = str(error).partition("\n")[0]
         place = traceback.extract_tb(error.__traceback__)[-1]
@@ -67,14 +70,14 @@ def run_campaign(
     seeds: Sequence[int],
     *,
     steps: int,
-    member_count: int | None,
+    focus: Focus,
     processes: int,
     life: Life = live,
     on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
 ) -> Summary:
     """Live all `seeds`, on `processes` processes at once; `on_life` is called after each, in their order."""
     summary = Summary()
-    run = partial(live_or_tell, steps=steps, member_count=member_count, life=life)
+    run = partial(live_or_tell, steps=steps, focus=focus, life=life)
     # Spawned, since a fork would share the caller's threads and open files.
     with (
         spawning() as context,

@@ -7,15 +7,16 @@ It does so until it has a definite answer or loses patience.
 
 from __future__ import annotations
 
-import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
-from typing import Final
+from itertools import count, islice
+from random import Random
+from typing import Final, NamedTuple, cast
 
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
-from raftbook.trials.simulation.fix_clients import FIRST_SEED_WITH_FIX
+from raftbook.trials.simulation.mistakes import mistake
+from raftbook.trials.simulation.mix import Feature, Mix, random_of
 from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
@@ -36,23 +37,30 @@ from raftbook.vocabulary.types import VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
 """Instruments with money. Clients trade in them as soon as their node has the feature level for that."""
-LEVEL_OF_MONEY: Final = FIRST_LEVELS[AddAsset]
-FIRST_SEED_WITH_LISTS: Final = 301
-"""The seeds of the remedies are lower (remedies.MAX_SEEDS). Other orders would change their lives."""
-LINKED_SHARE: Final = 0.3
-"""Of lists and conditional orders, as soon as the client's node has the feature level for them."""
-FIRST_SEED_WITH_VENUE: Final = FIRST_SEED_WITH_FIX
-VENUE_SHARE: Final = 0.4
-"""Of commands about schedules and contracts, as soon as the client's node has the feature level for them."""
-FIRST_SEED_WITH_LIMITS: Final = 7_001
-LIMITS_SHARE: Final = 0.03
-"""Of commands that set limits of accounts, as soon as the client's node has the feature level for them."""
+
+
+class _Use(NamedTuple):
+    """A feature has this `share` of the commands that those before it leave, once the node has its `level`."""
+
+    level: int
+    share: float
+
+
+_USES: Final = {
+    Feature.MISTAKES: _Use(VENUE_LEVEL, 0.1),
+    Feature.ACCOUNT_LIMITS: _Use(FIRST_LEVELS[SetAccountLimits], 0.02),
+    Feature.VENUE: _Use(VENUE_LEVEL, 0.4),
+    Feature.LISTS: _Use(FIRST_LEVELS[NewList], 0.3),
+    Feature.MONEY: _Use(FIRST_LEVELS[AddAsset], 1.0),
+}
 
 ANSWER_DELAY_S: Final = (0.0001, 0.001)
 PATIENCE_S: Final = 1.5
 MAX_ATTEMPTS: Final = 6
 LIFETIME_NS: Final = 5_000_000_000
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
+CARELESS_SHARE: Final = 0.05
+"""Of the orders that a client sends without a look at the market."""
 ODD_SHARE: Final = 0.03
 """Of commands other than an order flow's: new instruments, mass cancels, ticks."""
 
@@ -69,15 +77,14 @@ class _Request:
 class SimulatedClient:
     """`name` is its account's too. It starts to trade when `start` is called, and stops after `stop`."""
 
-    def __init__(
-        self, cluster: SimulatedCluster, name: str, pause_s: float, exotic_share: float, *, sets_not_after: bool
-    ) -> None:
-        """`pause_s` is the mean time between an answer and the next request. `exotic_share` is as in OrderFlow."""
+    def __init__(self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix, *, sets_not_after: bool) -> None:
+        """`pause_s` is the mean time between an answer and the next request."""
         self.name = name
         self._cluster = cluster
         self._pause_s = pause_s
         self._sets_not_after = sets_not_after
-        self._random = random.Random(f"{cluster.seed}/{name}")  # noqa: S311 (repeatable numbers are wanted)
+        self._random = random_of(cluster.seed, name)
+        self._mix, self._mistakes, exotic_share = mix, count(1), mix.exotic_share
         seed, clock = self._random.randrange(1 << 30), lambda: cluster.scheduler.time_ns
         flow = partial(OrderFlow, seed, accounts=(name, f"{name}-2"), exotic_share=exotic_share, clock=clock)
         self._flow = flow(client_order_id_prefix=f"{name}-")
@@ -110,24 +117,27 @@ class SimulatedClient:
         self._send(request)
 
     def _next_command(self) -> Command:
-        if self._random.random() < ODD_SHARE:
-            known = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
-            return self._random.choice((known, CancelAll(self.name), Tick()))
-        exchange, seed = self._node.state.exchange, self._cluster.seed
-        has_lists = exchange.feature_level >= FIRST_LEVELS[NewList] and seed >= FIRST_SEED_WITH_LISTS
-        has_venue = exchange.feature_level >= VENUE_LEVEL and seed >= FIRST_SEED_WITH_VENUE
-        has_limits = exchange.feature_level >= FIRST_LEVELS[SetAccountLimits] and seed >= FIRST_SEED_WITH_LIMITS
-        if has_limits and self._random.random() < LIMITS_SHARE:
-            return self._limits()
-        if has_venue and self._random.random() < VENUE_SHARE:
-            command = self._venue.command(exchange.statuses)
-        elif has_lists and self._random.random() < LINKED_SHARE:
-            command = self._flow_with_money.linked()
-        else:
-            command = next(self._flow_with_money if _has_money(self._node) else self._flow)
+        if self._wants(Feature.MISTAKES):
+            return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
+        command = next(careful(iter(self._draw_command, None), self._node, self._random))
         if self._sets_not_after and isinstance(command, NewOrder | NewList):
             return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)
         return command
+
+    def _draw_command(self) -> Command:
+        if self._random.random() < ODD_SHARE:
+            known = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
+            return self._random.choice((known, CancelAll(self.name), Tick()))
+        if self._wants(Feature.ACCOUNT_LIMITS):
+            return self._limits()
+        if self._wants(Feature.VENUE):
+            return self._venue.command(self._node.state.exchange.statuses)
+        if self._wants(Feature.LISTS):
+            return self._flow_with_money.linked()
+        return next(self._flow_with_money if self._wants(Feature.MONEY) else self._flow)
+
+    def _wants(self, feature: Feature) -> bool:
+        return _has(self._mix, feature, self._node) and self._random.random() < _USES[feature].share
 
     def _limits(self) -> SetAccountLimits:
         """Limits for the venue or for this client. Most are so small that orders are refused."""
@@ -189,6 +199,14 @@ class SimulatedClient:
         self._later(self._random.expovariate(1 / self._pause_s), self._send_next)
 
 
+def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:
+    """These commands, without most of the orders that the node would refuse now. A refused order tests little."""
+    for command in commands:
+        is_order = isinstance(command, NewOrder | NewList) and draw.random() > CARELESS_SHARE
+        if not is_order or node.state.exchange.refusal_of(cast("NewOrder | NewList", command)) is None:
+            yield command
+
+
 def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
     """In the node's process: its desk takes all of these commands, and numbers them from the result on, or none."""
     node.checks.submissions += len(commands)
@@ -198,22 +216,22 @@ def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
         return None
 
 
-def flood(cluster: SimulatedCluster, node: SimulatedNode, count: int, number: int, exotic_share: float) -> None:
-    """In the node's process: someone enters `count` commands at once, and goes away without the answers.
+def flood(cluster: SimulatedCluster, node: SimulatedNode, size: int, number: int, mix: Mix) -> None:
+    """In the node's process: someone enters `size` commands at once, and goes away without the answers.
 
     `number` keeps the ids of several floods apart.
     """
-    name, backed = f"flood-{number}", BACKED if _has_money(node) else ()
+    name, backed = f"flood-{number}", BACKED if _has(mix, Feature.MONEY, node) else ()
     flow = OrderFlow(
         number,
         accounts=(name,),
         client_order_id_prefix=f"{name}-",
-        exotic_share=exotic_share,
+        exotic_share=mix.exotic_share,
         clock=lambda: cluster.scheduler.time_ns,
         backed=backed,
     )
-    hand_in(node, list(islice(flow, count)))
+    hand_in(node, list(islice(careful(flow, node, cluster.random), size)))
 
 
-def _has_money(node: SimulatedNode) -> bool:
-    return node.state.exchange.feature_level >= LEVEL_OF_MONEY
+def _has(mix: Mix, feature: Feature, node: SimulatedNode) -> bool:
+    return feature in mix.features and node.state.exchange.feature_level >= _USES[feature].level

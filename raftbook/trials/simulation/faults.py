@@ -1,8 +1,7 @@
 """The faults of a simulated cluster, and the nemesis that chooses among them.
 
-Each seed has only some of the faults, with its own weights, since one fault can hide a bug that another one shows
-(Groce and others, "Swarm testing", 2012). Only a minority of the disks may *lose* data (an empty disk, flipped bits)
-until their nodes have caught up: a minority of the founders, and of the voters by each node's log.
+Each seed has only some of the faults, with its own weights. Only a minority of the disks may *lose* data (an empty
+disk, flipped bits) until their nodes have caught up: a minority of the founders, and of the voters by each node's log.
 """
 
 from __future__ import annotations
@@ -18,9 +17,11 @@ from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.storage.log_records import SegmentReader
 from raftbook.cluster.replication.storage.log_segments import is_segment_name
 from raftbook.trials.simulation.clients import flood, hand_in
+from raftbook.trials.simulation.mix import Mix
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
-from raftbook.vocabulary.commands import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode
+from raftbook.trials.simulation.world.settings import add_node
+from raftbook.vocabulary.commands import Command, PromoteNode, RaiseLevel, RemoveNode
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 PACES_S: Final = (0.04, 0.08, 0.2, 0.8)
@@ -42,9 +43,9 @@ class Fault(NamedTuple):
 
 
 class Nemesis:
-    def __init__(self, cluster: SimulatedCluster, exotic_share: float) -> None:
+    def __init__(self, cluster: SimulatedCluster, mix: Mix) -> None:
         self._cluster = cluster
-        self._exotic_share = exotic_share
+        self._mix = mix
         self._random = cluster.random
         self._trusted: set[SimulatedNode] = set()
         """Nodes whose disks hold a log and all that they ever promised."""
@@ -104,9 +105,9 @@ class Nemesis:
         self._menu = {
             name: fault._replace(weight=fault.weight * self._random.choice((0.5, 1, 2)))
             for name, fault in menu.items()
-            if self._random.random() < 0.5 or fault.always
+            if fault.always or (self._random.random() < 0.5 if mix.faults is None else name in mix.faults)
         }
-
+        assert {*(mix.faults or ())} <= menu.keys(), f"no such faults: {mix.faults}"
         self.names = list(self._menu)
 
     def act(self, steps: int) -> None:
@@ -157,7 +158,7 @@ class Nemesis:
         if node.start() or node.failure is None:
             return
         if node.failure.code in ("log_damaged", "snapshot_invalid", "state_diverged") and self._may_lose_disk(node):
-            self.counts["rebuild"] += 1
+            self._cluster.checks.recoveries["a node is rebuilt"] += 1
             self._trusted.discard(node)
             node.wipe()
             node.start()
@@ -368,7 +369,7 @@ class Nemesis:
     def _flood(self, node: SimulatedNode) -> None:
         """More commands than it can take."""
         self._floods += 1
-        flood(self._cluster, node, self._random.choice((50, 300)), self._floods, self._exotic_share)
+        flood(self._cluster, node, self._random.choice((50, 300)), self._floods, self._mix)
 
     def _enter(self, command: Command) -> bool:
         """An operator enters it at some node, and does not wait for the answer."""
@@ -460,8 +461,3 @@ def _vouched_bytes(name: str, data: bytes) -> int:
     for _ in reader:
         pass
     return reader.vouched_end
-
-
-def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:
-    """`port` makes another address of it."""
-    return AddNode(node_id, f"{node_id}:{7000 + port}", f"{node_id}:{8000 + port}", is_voter=is_voter)

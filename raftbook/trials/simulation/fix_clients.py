@@ -1,15 +1,13 @@
 """FIX clients of a simulated cluster. They heartbeat, lose what they have not read, and change nodes.
 
 The checks: a number never has two meanings, each client gets its outbox once and in order, and each request has
-exactly one answer. A node takes no requests from a client that is far behind, and runs no mass cancel twice.
+exactly one answer. A node takes no requests from a client that is far behind, and recognizes a resent mass cancel.
 """
 
 from __future__ import annotations
 
-import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from itertools import count
 from typing import Final
 
@@ -22,65 +20,62 @@ from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.fix.protocol.logged import LoggedSession
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.serving.doors.fix.protocol.session import Now, Session
+from raftbook.trials.simulation.clients import careful, hand_in
+from raftbook.trials.simulation.mix import Feature, Mix, random_of
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
-from raftbook.vocabulary.commands import NewOrder, SessionLogon, SessionStep
-from raftbook.vocabulary.types import SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
+from raftbook.vocabulary.commands import AddInstrument, NewOrder, SessionLogon, SessionStep, SetAccountLimits
+from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
 
-FIRST_SEED_WITH_FIX: Final = 2_301
-"""Lower seeds are recorded, and FIX clients would change their lives."""
-FIRST_CROWDED_SEED: Final = 6_001
-"""From here on, every second life has small limits on reports, many idle sessions, bursts, and late readers."""
-CROWDED_ORDERS_KEPT: Final = 20
 IDLE_SESSIONS: Final = 60
 """With these, an equal share is 32 reports."""
 BURST: Final = 40
 SOCKET_BYTES: Final = 2_000
 POLL_S: Final = 0.02
 PATIENCE_S: Final = 3.0
+_ACCOUNT: Final = "fix"
+_BURST_SYMBOL: Final = "BURST"
 _REPORTS: Final = ("8", "9", "r")
 _HEADER: Final = ("35", "49", "56", "34", "52", "43", "122")
-
-
-def is_crowded(seed: int) -> bool:
-    return seed >= FIRST_CROWDED_SEED and seed % 2 == 1
+_OF_ORDER: Final = ("37", "39", "41", "58", "102")
 
 
 class _Socket:
     """A connection with its end in a node's process, and the Log (doors/fix/protocol/service.py) of that end."""
 
     def __init__(
-        self, cluster: SimulatedCluster, node: SimulatedNode, ticket: int, meanings: dict[int, object]
+        self, cluster: SimulatedCluster, node: SimulatedNode, ticket: int, meanings: dict[int, object], room_bytes: int
     ) -> None:
+        self._room_bytes = room_bytes
         self.inbound, self.outbound = bytearray(), bytearray()
         self.is_closed = False
         self._unanswered = 0
         """Requests that it has entered, less the reports that it has written."""
         self.origin = node.member.origin
-        self._cluster, self._node, self._life, self._ticket, self._meanings = cluster, node, node.life, ticket, meanings
+        self._cluster, self.node, self._life, self._ticket, self._meanings = cluster, node, node.life, ticket, meanings
         self._session = Session("X", 10.0, self._now())
         self._logged: LoggedSession | None = None
         node.later(POLL_S, self._poll)
 
     @property
     def is_gone(self) -> bool:
-        return self._session.is_closed or not self._node.is_running or self._node.life != self._life
+        return self._session.is_closed or not self.node.is_running or self.node.life != self._life
 
     @property
     def state(self) -> State:
-        return self._node.state
+        return self.node.state
 
     @property
     def exchange(self) -> Exchange:
-        return self._node.state.exchange
+        return self.node.state.exchange
 
     def may_ask(self, _outstanding: int, /) -> bool:
         return True
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         try:
-            first_sequence = self._node.enter_for_session(account, steps)
+            first_sequence = self.node.enter_for_session(account, steps)
         except (BusyError, StorageFullError):
             return range(0)
         self._unanswered += sum(request is not None for _, request in steps)
@@ -89,25 +84,24 @@ class _Socket:
     def read(
         self, _size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /
     ) -> None:
-        self._node.later(POLL_S, lambda: then([*begin()]))
+        self.node.later(POLL_S, lambda: then([*begin()]))
 
-    def add_idle_sessions(self) -> None:
+    def prepare_burst(self) -> None:
+        if _BURST_SYMBOL not in self.exchange.instruments:
+            hand_in(self.node, [AddInstrument(_BURST_SYMBOL, 0, 0, Number(1, 0), Number(1, 0))])
+        if self.exchange.registry.limits.is_on and _ACCOUNT not in self.exchange.registry.limits.own:
+            hand_in(self.node, [SetAccountLimits(_ACCOUNT, 10 * BURST)])
         for account in (f"idle-{number}" for number in range(IDLE_SESSIONS)):
             if self.exchange.sessions.find(account, None, SessionType.TRADING) is None:
                 self.enter(account, [(SessionLogon(account, None, SessionType.TRADING, 0, "gone.1", 0), None)])
 
     def sweep_later(self) -> None:
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.IOC, Number(100, 0), Number(10 * BURST, 0))
-        order = NewOrder("ACME", "sweeper", f"s{self._cluster.scheduler.time_ns}", *terms)
-
-        def sweep() -> None:
-            with suppress(BusyError, StorageFullError):
-                self._node.enter([order])
-
-        self._node.later(1.5, sweep)
+        order = NewOrder(_BURST_SYMBOL, "sweeper", f"s{self._cluster.scheduler.time_ns}", *terms)
+        self.node.later(1.5, lambda: hand_in(self.node, [order]))
 
     def _now(self) -> Now:
-        return Now(self._node.clock(), self._cluster.scheduler.time_ns)
+        return Now(self.node.clock(), self._cluster.scheduler.time_ns)
 
     def _poll(self) -> None:
         session, now = self._session, self._now()
@@ -115,7 +109,7 @@ class _Socket:
         self.inbound.clear()
         if self._logged is not None:
             self._logged.review(now)
-        data = session.poll(now, has_room=not is_crowded(self._cluster.seed) or len(self.outbound) < SOCKET_BYTES)
+        data = session.poll(now, has_room=len(self.outbound) < self._room_bytes)
         if self._logged is not None:
             self._logged.flush()
         self._check_meanings(data)
@@ -125,10 +119,10 @@ class _Socket:
         if (logon := session.take_logon()) is not None:
             self._logged = self._logged or LoggedSession(session, logon, self, self._ticket, 30.0)
             self._logged.log_on(logon, now)
-        if self.is_closed or self._node.member.storage_full:
+        if self.is_closed or self.node.member.storage_full:
             session.close("the connection was lost")
         if not (session.is_closed and (self._logged is None or self._logged.is_done)):
-            self._node.later(POLL_S, self._poll)
+            self.node.later(POLL_S, self._poll)
 
     def _check_meanings(self, data: bytes) -> None:
         """Also of messages that the client never reads."""
@@ -146,17 +140,24 @@ def _messages(data: bytes) -> list[Message]:
 
 
 def _report_in(message: Message) -> Outgoing | None:
-    fields = [field + SOH for field in message.body.split(SOH)[:-1] if field.partition("=")[0] not in _HEADER]
-    return Outgoing(message.kind, "".join(fields)) if message.kind in _REPORTS else None
+    return _lasting_part(Outgoing(message.kind, message.body)) if message.kind in _REPORTS else None
+
+
+def _lasting_part(report: Outgoing) -> Outgoing:
+    """What a resend must repeat. An OrderCancelReject finds its order in earlier reports, which may be gone by then."""
+    left_out = (*_HEADER, *(_OF_ORDER if report.kind == "9" else ()))
+    fields = [field + SOH for field in report.body.split(SOH)[:-1] if field.partition("=")[0] not in left_out]
+    return Outgoing(report.kind, "".join(fields))
 
 
 class FixClient:
     """It never resets its numbers. Like an engine, it ignores early messages, and asks for them again."""
 
-    def __init__(self, cluster: SimulatedCluster, account: str, session_type: SessionType) -> None:
+    def __init__(self, cluster: SimulatedCluster, account: str, session_type: SessionType, *, is_crowded: bool) -> None:
+        self._is_crowded = is_crowded
         self.reports: list[Outgoing] = []
         self._cluster, self._account, self._type = cluster, account, session_type
-        self._random = random.Random(f"{cluster.seed}/{account}/{session_type.label}")  # noqa: S311 (repeatable)
+        self._random = random_of(cluster.seed, f"{account}/{session_type.label}")
         self._tickets = count(1)
         self._meanings: dict[int, object] = {}
         self._requests: dict[int, tuple[str, int]] = {}
@@ -164,11 +165,13 @@ class FixClient:
         self._answers: Counter[str] = Counter()
         self._next_outgoing = self._next_incoming = 1
         self._socket: _Socket | None = None
-        self._mass_cancels: Counter[str] = Counter()
-        """Those that were executed."""
+        self._answered_at: dict[str, int] = {}
+        """By the name of a mass cancel: the number of its last answer among all reports."""
         self._heard_at = self._sent_at = self._reads_at = 0.0
         self._is_logged_on = self._has_asked = self._is_stopped = self._is_finished = False
-        cluster.scheduler.after(POLL_S, self._tick)
+
+    def start(self) -> None:
+        self._cluster.scheduler.after(POLL_S, self._tick)
 
     def stop(self) -> None:
         """Sends no more requests, and keeps its connection."""
@@ -178,7 +181,9 @@ class FixClient:
         """The reports that are no longer kept are taken from those that the client has."""
         state = max((node.state for node in self._cluster.members), key=lambda state: state.index)
         kept = find_session(state, self._account, None, self._type)
-        return [] if kept is None else self.reports[: kept.first_report - 1] + messages_of(kept, instruments_of(state))
+        if kept is None:
+            return []
+        return [*self.reports[: kept.first_report - 1], *map(_lasting_part, messages_of(kept, instruments_of(state)))]
 
     def finish(self) -> None:
         """In a healthy cluster: waits for the rest, checks all, and hangs up."""
@@ -189,7 +194,6 @@ class FixClient:
         require(self.reports == self._outbox(), f"{self._account} has not got its outbox once and in order")
         wanted = Counter(text.rpartition("|11=")[2] for text, _ in self._requests.values())
         require(self._answers == wanted, f"not one answer each: {(self._answers - wanted) + (wanted - self._answers)}")
-        require(set(self._mass_cancels.values()) <= {1}, f"a mass cancel ran twice: {self._mass_cancels}")
         self._is_finished = True
         self._hang_up()
 
@@ -218,32 +222,37 @@ class FixClient:
             if self._is_logged_on and trades and self._wants_burst(socket):
                 self._burst(socket)
             elif self._is_logged_on and trades and draw.random() < 0.2:
-                self._request()
+                self._request(socket)
             elif self._is_logged_on and (now - self._sent_at > 1 or draw.random() < 0.02):
                 self._send("35=0" if self._is_stopped else "35=1|112=t")
 
     def _connect(self, node: SimulatedNode) -> None:
         if node.is_running and node.member.is_ready and node.state.exchange.feature_level >= SESSIONS_LEVEL:
-            self._socket = _Socket(self._cluster, node, next(self._tickets), self._meanings)
+            room_bytes = SOCKET_BYTES if self._is_crowded else MAX_INTEGER
+            self._socket = _Socket(self._cluster, node, next(self._tickets), self._meanings, room_bytes)
             self._heard_at = self._cluster.scheduler.now
             self._send(f"35=A|108=1|8013={self._random.choice('NNY')}")
 
-    def _request(self) -> None:
+    def _request(self, socket: _Socket) -> None:
         draw = self._random
-        earlier, quantity = draw.choice([*self._requests][-4:] or [0]), draw.randrange(12)
-        new = f"35=D|55=ACME|54={draw.choice('12')}|38={quantity}|40=2|44={draw.randint(99, 101)}|59=1"
-        others = (f"35=G|41=r{earlier}|38={quantity}", f"35=F|41=r{earlier}", "35=q|530=7")
-        self._ask(draw.choices((new, *others), (10, 5, 3, 1))[0])
+        earlier, quantity = draw.choice([*self._requests][-4:] or [0]), draw.randint(5, 16)
+        side, price = draw.choice(tuple(Side)), Number(draw.randint(9_990, 10_010), 2)
+        new = f"35=D|55=ACME|54={side.value}|38={quantity}|40=2|44={price.mantissa / 100:.2f}|59=1"
+        others = (f"35=G|41=r{earlier}|38={draw.choice((0, quantity))}", f"35=F|41=r{earlier}", "35=q|530=7")
+        text = draw.choices((new, *others), (10, 5, 3, 1))[0]
+        order = NewOrder("ACME", self._account, "r", side, OrderType.LIMIT, TimeInForce.GTC, price, Number(quantity, 0))
+        if text is not new or [*careful([order], socket.node, draw)]:
+            self._ask(text)
 
     def _wants_burst(self, socket: _Socket) -> bool:
-        has_rooms = is_crowded(self._cluster.seed) and socket.exchange.sessions.has_rooms
+        has_rooms = self._is_crowded and socket.exchange.sessions.has_rooms
         return has_rooms and self._answers.total() == len(self._requests) and self._random.random() < 0.1
 
     def _burst(self, socket: _Socket) -> None:
         """Idle sessions come. The client rests many orders, others take them at once, and it reads late."""
-        socket.add_idle_sessions()
+        socket.prepare_burst()
         for _ in range(BURST):
-            self._ask("35=D|55=ACME|54=2|38=1|40=2|44=100|59=1")
+            self._ask(f"35=D|55={_BURST_SYMBOL}|54=2|38=1|40=2|44=100|59=1")
         socket.sweep_later()
         earlier = [number for number, (text, _) in self._requests.items() if text.startswith("35=q")]
         if earlier:
@@ -280,17 +289,24 @@ class FixClient:
             self._next_incoming = message.whole(36) if kind == "4" else number + 1
             if (report := _report_in(message)) is not None:
                 self.reports.append(report)
-                if kind == "r" and message.text(531) != "0":
-                    self._mass_cancels[message.text(11)] += 1
+                if kind == "r":
+                    self._check_mass_cancel(message.text(11), is_executed=message.text(531) != "0")
                 is_answer = kind != "8" or message.has(41) or message.text(150) in "08I"
                 if is_answer and self._type is SessionType.TRADING:
                     self._answers[message.text(11)] += 1
 
+    def _check_mass_cancel(self, name: str, *, is_executed: bool) -> None:
+        """A session recognizes a resent mass cancel for as long as it keeps an answer to it."""
+        earlier, self._answered_at[name] = self._answered_at.get(name), len(self.reports)
+        if is_executed and earlier is not None:
+            assert self._socket is not None
+            kept = find_session(self._socket.state, self._account, None, self._type)
+            require(kept is None or earlier < kept.first_report, f"the mass cancel {name} ran twice")
 
-def fix_clients(cluster: SimulatedCluster) -> list[FixClient]:
-    if cluster.seed < FIRST_SEED_WITH_FIX:
-        return []
-    return [FixClient(cluster, "fix", session_type) for session_type in SessionType]
+
+def fix_clients(cluster: SimulatedCluster, mix: Mix) -> list[FixClient]:
+    types = SessionType if Feature.FIX in mix.features else ()
+    return [FixClient(cluster, _ACCOUNT, one, is_crowded=Feature.CROWDED_FIX in mix.features) for one in types]
 
 
 def finish(cluster: SimulatedCluster, clients: list[FixClient]) -> None:

@@ -1,7 +1,7 @@
 """Checks that the simulator finds faults: one remedy at a time is switched off, and some seed must then show the fault.
 
-To switch a remedy off, a faulty function takes its place in the objects that production uses. DESIGN.md in this folder
-has the table of all remedies, and `raftbook simulate --remedies` creates it again.
+To switch a remedy off, a faulty function takes its place in the objects that production uses. Each remedy names the
+faults and features that show it soonest, and the search finds a seed by itself. DESIGN.md in this folder has the table.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from raftbook.cluster.replication.outbox import Outbox
 from raftbook.cluster.replication.raft_core import RaftCore
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.replicator import Replicator
+from raftbook.cluster.replication.sequencer import Sequencer
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.cluster.replication.storage import log_records, write_ahead_log
 from raftbook.cluster.replication.storage.log_records import SegmentReader
@@ -39,6 +40,7 @@ from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
 from raftbook.trials.simulation.accidents import live_with_accidents
 from raftbook.trials.simulation.life import Life, live
+from raftbook.trials.simulation.mix import Feature, Focus
 from raftbook.trials.simulation.world import network
 from raftbook.trials.simulation.world.process import SimulatedWriters
 from raftbook.vocabulary import split_entry
@@ -64,6 +66,10 @@ class Remedy(NamedTuple):
     attribute: str
     fault: object
     besides: Remedy | None = None
+
+    @property
+    def focus(self) -> Focus:
+        return _FOCUS.get(self.name, _focus())
 
     @property
     def life(self) -> Life:
@@ -96,18 +102,18 @@ def shows(remedy: Remedy, seed: int) -> str | None:
     """What breaks in the life of that seed without the remedy; None if nothing does."""
     with without(remedy):
         try:
-            remedy.life(seed, steps=REMEDY_STEPS)
+            remedy.life(seed, steps=REMEDY_STEPS, focus=remedy.focus)
         except AssertionError as error:
             return str(error).split("\n", maxsplit=1)[0] or "an assertion of the code itself"
     return None
 
 
-def find(remedy: Remedy, max_seeds: int = MAX_SEEDS) -> Finding:
-    """Try seeds from 1 on."""
-    for seed in range(1, max_seeds + 1):
+def find(remedy: Remedy, max_seeds: int = MAX_SEEDS, *, hint: int = 1) -> Finding:
+    """Tries the seed `hint`, and then those from 1 on."""
+    for tried, seed in enumerate(dict.fromkeys((hint, *range(1, max_seeds + 1))), 1):
         words = shows(remedy, seed)
         if words is not None:
-            return Finding(remedy, seed, seed, words)
+            return Finding(remedy, seed, tried, words)
     return Finding(remedy, None, max_seeds, "")
 
 
@@ -130,10 +136,11 @@ def as_markdown(findings: Sequence[Finding]) -> str:
     """The table of DESIGN.md."""
     lines = ["| without this remedy | against | seed | it shows |", "|---|---|---:|---|"]
     for finding in findings:
-        seed = f"none of {finding.tried}" if finding.seed is None else str(finding.seed)
+        remedy = finding.remedy
+        seed = f"none of {finding.tried}" if finding.seed is None else finding.seed
         words = finding.words.replace("|", "\\|")
         words = words if len(words) <= MAX_WORDS else f"{words[:MAX_WORDS]}…"
-        lines.append(f"| {finding.remedy.name} | {finding.remedy.source} | {seed} | {words} |")
+        lines.append(f"| {remedy.name} | {remedy.source} | {seed} | {words} |")
     return "\n".join(lines) + "\n"
 
 
@@ -311,6 +318,13 @@ _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lamb
 _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
 
 
+@_remedy("origins take turns", OWN, Sequencer, "pack")
+def _last_origin_first(pack: Any, sequencer: Sequencer, intake: Any, in_flight: int) -> Any:
+    """The origin of a batch comes first in every entry."""
+    sequencer._turn = next((origin for origin in intake.origins() if origin.endswith("-batch")), "")
+    return pack(sequencer, intake, in_flight)
+
+
 @_remedy("", OWN, RaftNode, "propose_voters")
 def _propose_any(_: Any, node: RaftNode, voters: Voters) -> int:
     index = node._core.add(encode_voters(voters))
@@ -385,3 +399,48 @@ _remedy("the commit index outlives its process", ACCIDENT, WriteAheadLog, "recor
 )
 _remedy("a snapshot has to continue the state", ACCIDENT, Installation, "_check_continues")(lambda *_: None)
 _remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: None)
+
+
+def _focus(*faults: str, features: tuple[Feature, ...] = (), member_count: int = 3) -> Focus:
+    """Without faults, the seed draws them."""
+    return Focus(member_count, features, faults or None)
+
+
+_MEMBERSHIP: Final = ("add a node", "promote a node", "remove a node")
+_FOCUS: Final = {
+    "only a conflict truncates": _focus("break a connection", "slow network", "slow link"),
+    "nothing is committed that was not compared": _focus("isolate", "split", "break a connection", "slow network"),
+    "no more is acknowledged than was compared": _focus("isolate", "split", "cut one way"),
+    "a vote outlives its process": _focus("kill"),
+    "records carry checksums": _focus("flip a bit"),
+    "damage is no torn tail": _focus("flip a bit"),
+    "the log is compacted only after a durable snapshot": _focus("snapshot", "crash point", "kill", "restart storm"),
+    "data that no record confirms is written again": _focus("sync error", "lose power", "lose all power"),
+    "a failed sync ends the process": _focus("sync error", "lose power", "lose all power"),
+    "pre-vote": _focus("isolate"),
+    "a cut-off leader steps down": _focus("isolate"),
+    "an empty disk does not vote": _focus("empty disk", "isolate", "cut a link", "hand over", "slow link"),
+    "every start has an origin of its own": _focus("kill"),
+    "a leader proposes when it has applied what it found": _focus(*_MEMBERSHIP, "hand over", "isolate", "slow network"),
+    "a dot that such a leader repeats is executed once": _focus("hand over", "slow disk", "isolate"),
+    "a client order id is one order": _focus("pause", "isolate"),
+    "a transfer counts once": _focus("pause", "isolate", features=(Feature.MONEY,)),
+    "nothing is executed late": _focus("isolate", "clock jump"),
+    "a minority of wrong clocks is outvoted": _focus("clock jump", "hand over"),
+    "what is not executed is sent again": _focus("break a connection", "flood", "disk full"),
+    "origins take turns": _focus("rest", features=(Feature.HEAVY_TRADER,)),
+    "the voters change one by one": _focus(*_MEMBERSHIP, "slow network"),
+    "a node gets its vote last": _focus(*_MEMBERSHIP, "kill", "isolate"),
+    "a list of voters outlives the log": _focus(*_MEMBERSHIP, "snapshot"),
+    "nodes of two clusters keep apart": _focus("found a second cluster"),
+    "a node with an empty log passes no commands on": _focus("found a second cluster", "empty a disk"),
+    "a recovered cluster has a new id": _focus("recover", "recover a copy"),
+    "a founder listens first": _focus("empty a majority"),
+    "a node that meets a member founds nothing": _focus("empty a majority"),
+    "the commands are compared, not only their terms": _focus("found a second cluster"),
+    "a leader has to reach what is committed": _focus("found a second cluster"),
+    "the commit index outlives its process": _focus("found a second cluster", "start a folder twice"),
+    "a snapshot has to continue the state": _focus("found a second cluster"),
+    "an old copy has no vote": _focus("start from an old copy"),
+}
+"""By the name of a remedy: the lives that show it soonest."""

@@ -1,7 +1,4 @@
-"""Random lives of a cluster (raftbook.trials.simulation.life), each checked all along and to its end.
-
-CI runs 30 seeds, and `make test-long` 300. `raftbook simulate` runs any number.
-"""
+"""Random lives of a cluster (raftbook.trials.simulation.life), each checked all along and to its end."""
 
 from __future__ import annotations
 
@@ -13,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from cli.commands.simulate import DEFAULT_SEEDS
 from raftbook.trials.simulation.accidents import live_with_accidents
-from raftbook.trials.simulation.clients import FIRST_SEED_WITH_LIMITS, FIRST_SEED_WITH_LISTS
-from raftbook.trials.simulation.fix_clients import FIRST_CROWDED_SEED, FIRST_SEED_WITH_FIX, IDLE_SESSIONS
-from raftbook.trials.simulation.life import CONVERGENCE_S, live
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.trials.simulation.campaign import run_campaign
+from raftbook.trials.simulation.life import DEFAULT_STEPS, live
+from raftbook.trials.simulation.mix import NO_FOCUS, Feature, draw_mix
+from raftbook.trials.simulation.reach import never_seen, refused_shares
 from tests.support.effort import tries
 
 pytestmark = pytest.mark.campaign
@@ -27,54 +25,36 @@ SEED_COUNT = tries(30)
 BLOCK = 10
 STEPS = 32
 
-
-@pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
-def test_whatever_happens_the_promise_holds(first):
-    outcomes = [live(seed, steps=STEPS) for seed in range(first, min(first + BLOCK, SEED_COUNT + 1))]
-    # A life without faults, or in which nothing is ordered, would prove nothing.
-    assert sum(outcome.executed for outcome in outcomes) > 20 * len(outcomes)
-    assert sum(outcome.answered for outcome in outcomes) > 20 * len(outcomes)
-    assert sum(sum(outcome.faults.values()) for outcome in outcomes) > 20 * len(outcomes)
-    events = sum((outcome.events for outcome in outcomes), Counter())
-    for name in ("trade", "order_canceled: expired", "order_triggered", "auction_uncrossed", "transferred"):
-        assert events[name] > 0, f"{name}: {events}"
-
-
-def test_it_holds_for_fix_sessions_schedules_and_contracts_too():
-    outcomes = [live(FIRST_SEED_WITH_FIX + number, steps=STEPS) for number in range(tries(4))]
-    events = sum((outcome.events for outcome in outcomes), Counter())
-    for name in ("session_changed", "order_canceled: disconnected", "step: phase", "position_settled"):
-        assert events[name] > 0, f"{name}: {events}"
+OUT_OF_REACH = {
+    "commands": {"session_control"},
+    "reasons": {
+        *("malformed", "credit_in_use", "node_exists", "unknown_session", "wrong_number", "reports_at_risk"),
+        *(f"too_many_{what}" for what in ("keys", "nodes", "voters", "transfers", "matches", "sessions")),
+    },
+    "events": {"session_forgotten"},
+    "recoveries": {"an entry is cut"},
+}
+"""What the default run does not see. If something new is missing, teach the workload; do not add it here."""
 
 
-def test_fix_clients_lose_no_report_among_idle_sessions_sweeps_and_late_reads():
-    outcomes = [live(FIRST_CROWDED_SEED + 2 * number, steps=STEPS) for number in range(1, 1 + tries(2))]
-    events = sum((outcome.events for outcome in outcomes), Counter())
-    assert min(events["session_changed"], events["trade"]) > IDLE_SESSIONS, events
+def test_the_default_run_keeps_every_promise_and_reaches_what_it_should():
+    summary = run_campaign(range(1, 1 + DEFAULT_SEEDS), steps=DEFAULT_STEPS, focus=NO_FOCUS, processes=1)
+    assert summary.violations == []
+    assert summary.features.keys() == set(Feature)
+    assert {kind: set(names) - OUT_OF_REACH[kind] for kind, names in never_seen(summary).items()} == {
+        kind: set() for kind in OUT_OF_REACH
+    }
+    assert {reason: share for reason, share in refused_shares(summary).items() if share > 1 / 20} == {}
+    assert min(summary.executed, summary.answered, summary.faults.total()) > 50 * summary.lives
 
 
-def test_it_holds_for_limits_of_accounts_too():
-    outcomes = [live(FIRST_SEED_WITH_LIMITS + 8 + 4 * number, steps=STEPS) for number in range(tries(2))]
-    events = sum((outcome.events for outcome in outcomes), Counter())
-    assert events["account_limits_changed"] > len(outcomes), events
-    assert events["list_rejected: too_many_open_orders"] > 0, events
-
-
-def test_it_holds_through_a_rolling_upgrade():
-    events = live(FIRST_SEED_WITH_LIMITS + 27, steps=80).events
-    for name in (f"level_raised: {NEWEST_LEVEL - 1}", f"level_raised: {NEWEST_LEVEL}", "account_limits_changed"):
-        assert events[name] > 0, f"{name}: {events}"
-
-
-def test_a_leader_with_little_room_takes_a_flood_in_rounds():
-    assert live(3261, steps=50).convergence_s > CONVERGENCE_S
-
-
-def test_it_holds_for_lists_and_trailing_stops_too():
-    outcomes = [live(FIRST_SEED_WITH_LISTS + number, steps=STEPS) for number in range(tries(4))]
-    events = sum((outcome.events for outcome in outcomes), Counter())
-    for name in ("order_activated", "order_canceled: oco", "order_restated: trailing"):
-        assert events[name] > 0, f"{name}: {events}"
+@pytest.mark.quick
+@pytest.mark.parametrize("first", [1, 10**9])
+def test_small_and_large_seeds_draw_each_feature_with_each_other_and_without_it(first):
+    mixes = [draw_mix(seed).features for seed in range(first, first + 60)]
+    for one in Feature:
+        for other in set(Feature) - {one}:
+            assert {other in features for features in mixes if one in features} == {True, False}, (one, other)
 
 
 @pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
@@ -109,8 +89,3 @@ def test_one_seed_is_one_story_under_every_hash_seed():
     }
     assert len(digests) == 1
     assert digests != {""}
-
-
-def test_a_disk_that_was_full_to_the_last_moment_is_no_broken_promise():
-    """Its only node refuses the first order after that, and takes the next."""
-    assert live(150, steps=80).faults["disk full"] > 0

@@ -1,4 +1,4 @@
-"""Each remedy switched off is found out by the seed that DESIGN.md names, and nothing is found with all of them on."""
+"""Each remedy switched off is found out. The seeds of DESIGN.md only save time: if one misses, the search goes on."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 import hatch_build
 import raftbook.trials.simulation
-from raftbook.trials.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, shows, without
+from raftbook.trials.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, without
 from tests.support.effort import IS_LONG
 
 pytestmark = pytest.mark.campaign
@@ -41,16 +41,16 @@ def case_of(remedy):
 
 
 @pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
-def test_without_it_that_seed_breaks_the_promise(remedy):
-    assert shows(remedy, SEEDS[remedy.name]) is not None
+def test_without_it_some_seed_breaks_a_promise(remedy):
+    assert find(remedy, hint=SEEDS[remedy.name]).seed is not None
 
 
-LIVES = list(dict.fromkeys((remedy.life, SEEDS[remedy.name]) for remedy in REMEDIES))
+LIVES = list(dict.fromkeys((remedy.life, remedy.focus, SEEDS[remedy.name]) for remedy in REMEDIES))
 
 
-@pytest.mark.parametrize(("life", "seed"), LIVES if IS_LONG else LIVES[::6])
-def test_with_it_none_of_those_seeds_does(life, seed):
-    life(seed, steps=REMEDY_STEPS)
+@pytest.mark.parametrize(("life", "focus", "seed"), LIVES if IS_LONG else LIVES[::6])
+def test_with_it_none_of_those_seeds_does(life, focus, seed):
+    life(seed, steps=REMEDY_STEPS, focus=focus)
 
 
 def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():

@@ -96,6 +96,10 @@ class Invariants:
         """What clients were told."""
         self.events: Counter[str] = Counter()
         """By kind, and by reason where there is one, what the exchange told. It is counted at the end."""
+        self.commands: Counter[str] = Counter()
+        """By op, what was executed. It is counted at the end too."""
+        self.recoveries: Counter[str] = Counter()
+        """By the names in reach.py."""
         self.halts: Counter[str] = Counter()
         """By code, how often a process ended by itself or would not start."""
         self.submissions = 0
@@ -114,6 +118,7 @@ class Invariants:
         journal = node.journal
         ballot = (journal.term, journal.voted_for)
         self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
+        self.recoveries["a node starts from its snapshot"] += node.state.index > 0
         self.state_restored(node, node.state.index)
 
     def node_halted(self, node: Machine, error: RaftbookError) -> None:
@@ -264,6 +269,7 @@ class Invariants:
         self._check_digest(node, index)
         self._check_log_time(node)
         check_money(node.state.exchange)
+        self.recoveries["an entry is cut"] += result.is_cut
         self.pasts.entry_applied(node.node_id, result)
         for execution in result:
             if execution.origin != NO_ORIGIN:
@@ -309,9 +315,10 @@ class Invariants:
             require(not node.has_work_left, f"{name} has submissions that were not executed: {node.intake.state()}")
             node.state.exchange.check()
         states = {node.node_id: node.state for node in members}
-        self.events = replay(
-            self.decided, self.digests, self.answers, states, self._cluster.settings.closed_orders_kept
-        )
+        self.commands, self.events = replay(self.decided, self.digests, self.answers, states, self._cluster.settings)
+        self.recoveries["another leader is elected"] = max(0, len(self.leaders) - 1)
+        copies = [answer for answer in self.answers if getattr(answer.events[0], "duplicate", False)]
+        self.recoveries["a client gets the answer to a copy"] = len(copies)
 
 
 def _decided(journal: Journal, index: int) -> Decided:

@@ -16,6 +16,7 @@ from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hell
 from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
+from raftbook.records.feed import Feed
 from raftbook.state_machine import StateMachine
 from raftbook.trials.simulation.world.disk import SimulatedDisk
 from raftbook.trials.simulation.world.scheduler import Scheduler
@@ -53,6 +54,7 @@ class Machine(ABC):
         self.member: Member
         self.raft: RaftNode
         self.intake: Intake
+        self.feed: Feed | None = None
         self._folder: StorageFolder
         self._start_ns: int
         self._scheduler = scheduler
@@ -132,7 +134,8 @@ class Machine(ABC):
 
         If a submission was lost with its node, later ones of the same origin are never executed. They were `pending`.
         """
-        if self.state.exchange.watermarks.get(self.member.origin, 0) != self.intake.last_sequence:
+        own = (self.intake, self.member.batches.waiting)
+        if any(self.state.exchange.watermarks.get(one.origin, 0) != one.last_sequence for one in own):
             return True
         pending, watermarks = self.intake.state()
         return any(watermarks.get(origin, 0) + 1 in items for origin, items in pending.items())
@@ -160,7 +163,7 @@ class Machine(ABC):
         else:
             self._guard(action)
 
-    def later(self, delay_s: float, action: Callable[[], None]) -> None:
+    def later(self, delay_s: float, action: Callable[[], object]) -> None:
         """An action of the present process."""
         life = self.life
 

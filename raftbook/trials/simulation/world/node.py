@@ -17,6 +17,7 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import Hello, Message, Release
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProtocolError, RaftbookError, StorageError
+from raftbook.records.feed import Feed
 from raftbook.trials.simulation.world.disk import PowerLossError
 from raftbook.trials.simulation.world.invariants import Invariants
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME, Machine
@@ -32,6 +33,7 @@ from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
+FEED_EVENTS: Final = 2_000
 SILENT_FOR_S: Final = 2.0
 """If a node is silent for so long, its peers close their connections to it."""
 
@@ -82,6 +84,8 @@ class SimulatedNode(Machine):
             settings=self._member_settings(),
             wrap_replica=replica.around,
         )
+        if cluster.settings.has_feeds:
+            self.feed = Feed(self.state.exchange, self.state.index, events_kept=FEED_EVENTS)
         self.raft, self.intake = self.member.raft, self.member.intake
         self.raft.observers = cluster.nodes.keys()
         self._writers = SimulatedWriters(self, self.checks, self.member, self._folder, cluster.settings, self._random)
@@ -217,14 +221,15 @@ class SimulatedNode(Machine):
 
     # What a client, a test or the network does to it.
 
-    def enter(self, commands: Sequence[Command]) -> int:
-        """A client's commands; returns the sequence of the first. Raises as `Member.submit` does."""
+    def enter(self, commands: Sequence[Command], batch_of: str | None = None) -> int:
+        """A client's commands; returns the sequence of the first. See `Member.submit_encoded`."""
         encoded = self.member.encoded(commands)
         # The log must have what the client sent. The member may only add a `not_after`.
         sent = [
             encode_command(one, decode_command(raw).not_after) for one, (_, raw) in zip(commands, encoded, strict=True)
         ]
-        return self._taken(self.member.submit_encoded(encoded), sent)
+        origin = None if batch_of is None else self.member.batches.origin
+        return self._taken(self.member.submit_encoded(encoded, batch_of), sent, origin)
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> int:
         encoded = self.member.encoded_for_session(account, steps)
@@ -235,8 +240,8 @@ class SimulatedNode(Machine):
         first_sequence = self.intake.submit([("account", raw) for raw in raw_commands])
         return self.member.origin, self._taken(first_sequence, raw_commands)
 
-    def _taken(self, first_sequence: int, raw_commands: Sequence[bytes]) -> int:
-        self.checks.taken(self.member.origin, first_sequence, raw_commands)
+    def _taken(self, first_sequence: int, raw_commands: Sequence[bytes], origin: str | None = None) -> int:
+        self.checks.taken(origin or self.member.origin, first_sequence, raw_commands)
         self.schedule_step()
         return first_sequence
 

@@ -111,21 +111,28 @@ class WatchedReplica:
     def restore(self, index: int, state: ReplicatedState) -> None:
         self._replica.restore(index, state)
         self._node.restored_at.append(index)
+        self._checks.recoveries["a node takes the snapshot of a peer"] += 1
         self._checks.state_restored(self._node, index)
 
     # What the replica tells.
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:  # noqa: ARG002
         self._result = result
+        if self._node.feed is not None:
+            self._node.feed.apply(result)
 
     def applied(self, index: int) -> None:
-        pass
+        if self._node.feed is not None:
+            self._node.feed.advance(index)
 
     def decoded(self, state: StateMachine) -> None:
         check_level(self._node, state)
 
-    def restored(self, watermarks: Mapping[str, int]) -> None:
+    def restored(self, watermarks: Mapping[str, int]) -> None:  # noqa: ARG002
         """Reports of entries that a snapshot covers are lost. Clients send these orders again, with the same ids."""
+        node = self._node
+        if node.feed is not None:
+            node.feed.restore(node.state.exchange, node.state.index)
 
 
 def _raises_level(entry: bytes) -> bool:

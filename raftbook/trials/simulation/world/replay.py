@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import zip_longest
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -21,10 +21,14 @@ from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
-from raftbook.vocabulary import decode_entry
+from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.vocabulary import decode_command, decode_entry
+from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest
 from raftbook.vocabulary.events import LevelEvent
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import TAPE_LEVEL
+from raftbook.vocabulary.types import ACCOUNT_LIMITS_LEVEL, NO_ORIGIN, NO_WORK_LIMITS, TAPE_LEVEL
+
+_OPS: Final[dict[type, str]] = {kind: op for op, kind in (*COMMANDS.items(), *SESSION_COMMANDS.items())}
 
 
 class InvariantError(AssertionError):
@@ -50,17 +54,18 @@ def replay(
     digests: Mapping[int, bytes],
     answers: Iterable[Execution],
     states: Mapping[str, StateMachine],
-    closed_orders_kept: int,
-) -> Counter[str]:
-    """How often each event happened, and each kind of step of a schedule.
+    settings: ClusterSettings,
+) -> tuple[Counter[str], Counter[str]]:
+    """How often each command was executed; how often each event happened, and each kind of step of a schedule.
 
     `digests` are by index; `states` are those of the nodes at the end of the log.
 
     O(log x orders known), because of the naive engine.
     """
-    state, naive = StateMachine(), NaiveExchange(closed_orders_kept)
-    state.exchange = Exchange(closed_orders_kept=closed_orders_kept)
+    state, naive = StateMachine(), NaiveExchange(settings.closed_orders_kept)
+    state.exchange = Exchange(closed_orders_kept=settings.closed_orders_kept)
     executions: dict[tuple[str, int], Execution] = {}
+    commands: Counter[str] = Counter()
     events: Counter[str] = Counter()
     mirror: Mirror | None = None
     for index, (_, raw_entry, voters, cluster_id) in sorted(log.items()):
@@ -68,8 +73,12 @@ def replay(
             state.advance(index, voters, cluster_id)
             continue
         entry = decode_entry(raw_entry)
-        expected = [] if entry is None else naive.apply(index, entry)
         applied = state.apply(index, raw_entry)
+        executed = Entry(0, ()) if entry is None else _executed_part(entry, applied)
+        commands.update(op for run in executed.runs for command in run.commands for op in _ops_of(command))
+        if settings.proves_fairness and naive.feature_level >= ACCOUNT_LIMITS_LEVEL and entry is not None:
+            naive.work_limits, entry = NO_WORK_LIMITS, executed
+        expected = [] if entry is None else naive.apply(index, entry)
         for seen, serial in zip_longest(applied, expected):
             if seen is None or _without_words(seen) != serial:
                 raise InvariantError(f"serial execution has another result at {index}\nseen: {seen}\nserial: {serial}")
@@ -89,7 +98,27 @@ def replay(
     _compare(state.exchange, naive)
     require(mirror is None or encode_books(mirror.exchange) == encode_books(state.exchange), "a mirror has other books")
     events.update({f"step: {step.name.lower()}": count for step, count in naive.steps_taken.items()})
-    return events
+    return commands, events
+
+
+def _executed_part(entry: Entry, result: EntryResult) -> Entry:
+    """The entry with only the commands that it has executed."""
+    logged = {
+        (run.origin, sequence): command
+        for run in entry.runs
+        for sequence, command in enumerate(run.commands, run.first_sequence)
+    }
+    runs = [
+        Run(run.origin, run.first_sequence, tuple(logged[run.origin, run.first_sequence + n] for n in range(run.count)))
+        for run in result.runs
+        if run.origin != NO_ORIGIN
+    ]
+    return Entry(entry.timestamp, tuple(runs))
+
+
+def _ops_of(command: LoggedCommand) -> list[str]:
+    inner = _ops_of(decode_command(command.command)) if isinstance(command, SessionRequest) else []
+    return [_OPS.get(type(command), "malformed"), *inner]
 
 
 def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:

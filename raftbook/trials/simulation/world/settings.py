@@ -9,6 +9,8 @@ from raftbook.cluster.replication.network.messages import Release
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.commands import AddNode
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 
 FAST_SYNCS_S: Final = (0.0001, 0.001)
@@ -48,3 +50,16 @@ class ClusterSettings(NamedTuple):
     """The limits on the reports of FIX sessions are multiples of it."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
+    has_feeds: bool = False
+    """Whether the nodes keep a feed, for an instance."""
+    proves_fairness: bool = False
+    """Whether the results of feature level 6 must be those of an oracle without any limit of work."""
+
+
+def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:
+    """`port` makes another address of it."""
+    return AddNode(node_id, f"{node_id}:{7000 + port}", f"{node_id}:{8000 + port}", is_voter=is_voter)
+
+
+def founders_of(count: int) -> tuple[bytes, ...]:
+    return tuple(encode_command(add_node(f"n{number}", is_voter=True)) for number in range(1, count + 1))

@@ -1,0 +1,112 @@
+"""A trader who piles up all that the venue accepts and sets it off, and the check that others still get their turn."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from typing import Final
+
+from raftbook.errors import BusyError, NotEnabledError, StorageFullError
+from raftbook.trials.simulation.clients import hand_in
+from raftbook.trials.simulation.mix import random_of
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.replay import require
+from raftbook.vocabulary.commands import AddInstrument, CancelAll, Command, NewOrder, RaiseLevel, SetAccountLimits
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.types import MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+
+MOST_ENTRIES: Final = 40
+"""In a healthy cluster, a command of another account is executed within so many entries after its node has taken it."""
+HONEST_ORDERS: Final = 8
+"""Of each node, one after the other, during the contest."""
+MEAN_PAUSE_S: Final = 15.0
+"""Between two piles, while faults happen."""
+
+_NAME: Final = "heavy"
+_SYMBOL: Final = "PILE"
+_PRICE: Final = 100
+
+
+class HeavyTrader:
+    """It has an instrument of its own. Each of its rounds is one batch, which takes turns with the node's commands."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self._cluster = cluster
+        self._random = draw = random_of(cluster.seed, _NAME)
+        # With the larger allowance, one order has more matches and events than feature level 5 allowed.
+        self._most_orders, self._allowance = draw.choice(((300, 200), (300, 200), (100, 4_500)))
+        self._ids = count(1)
+        self._is_stopped = False
+
+    def start(self) -> None:
+        self._cluster.scheduler.after(self._random.expovariate(1 / MEAN_PAUSE_S), self._try_round)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+
+    def _try_round(self) -> None:
+        if not self._is_stopped:
+            node = self._random.choice(list(self._cluster.nodes.values()))
+            node.run(partial(self._enter_round, node))
+            self.start()
+
+    def _enter_round(self, node: SimulatedNode) -> None:
+        with suppress(BusyError, StorageFullError, NotEnabledError):
+            node.enter(self._round(), batch_of=_NAME)
+
+    def _order(self, account: str, side: Side, quantity: int, price: int = _PRICE) -> NewOrder:
+        terms = OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0)
+        return NewOrder(_SYMBOL, account, f"{account}-{next(self._ids)}", side, *terms)
+
+    def _round(self) -> list[Command]:
+        """Icebergs, stops and plain orders, each until some are refused. Then one order meets them all."""
+        order, most = partial(self._order, _NAME), self._most_orders
+        low = [order(side, 1, _PRICE - 1) for side in Side]
+        icebergs = [
+            order(Side.SELL, MOST_TIPS)._replace(display_quantity=Number(1, 0))
+            for _ in range(self._allowance // (MOST_TIPS - 1) + 1)
+        ]
+        stops = [
+            order(Side.BUY, 1)._replace(order_type=OrderType.STOP_LIMIT, stop_price=Number(_PRICE, 0))
+            for _ in range(most // 3)
+        ]
+        plain = [order(Side.SELL, 1) for _ in range(most + 3 - len(icebergs) - len(stops))]
+        blow = order(Side.BUY, self._allowance)._replace(time_in_force=TimeInForce.IOC)
+        instrument = AddInstrument(_SYMBOL, 0, 0, Number(1, 0), Number(1, 0))
+        limits = SetAccountLimits(_NAME, most, self._allowance)
+        return [instrument, limits, *low, *icebergs, *stops, *plain, blow, CancelAll(_NAME)]
+
+    def contest(self) -> int:
+        """In a healthy cluster: a round, while others trade at each node. Returns their longest wait in entries.
+
+        That their results are those without any limit of work is checked with the whole log (world/replay.py).
+        """
+        cluster = self._cluster
+        leader = cluster.settle()
+        if leader.state.exchange.feature_level < NEWEST_LEVEL:
+            hand_in(leader, [RaiseLevel(NEWEST_LEVEL)])
+            cluster.wait(lambda: all(node.state.exchange.feature_level == NEWEST_LEVEL for node in cluster.members))
+            cluster.settle()  # The log now names the members.
+        self._random.choice(cluster.members).enter(self._round(), batch_of=_NAME)
+        waits: list[int] = []
+        for node in cluster.members:
+            self._trade_honestly(node, HONEST_ORDERS, waits)
+        cluster.wait(lambda: len(waits) == HONEST_ORDERS * len(cluster.members))
+        cluster.wait(lambda: not any(node.has_work_left for node in cluster.members))
+        require(max(waits) <= MOST_ENTRIES, f"an honest order has waited for {max(waits)} entries of a heavy trader")
+        return max(waits)
+
+    def _trade_honestly(self, node: SimulatedNode, orders_left: int, waits: list[int]) -> None:
+        def enter() -> None:
+            last_index = max(member.journal.last_index for member in self._cluster.members)
+            order = self._order("honest", Side.BUY, 1)._replace(time_in_force=TimeInForce.IOC)
+            node.waiting[node.member.origin, node.enter([order])] = partial(executed, last_index)
+
+        def executed(last_index: int, execution: Execution) -> None:
+            waits.append(execution.log_index - last_index)
+            self._trade_honestly(node, orders_left - 1, waits)
+
+        if orders_left:
+            node.later(self._random.uniform(0.0, 0.01), enter)

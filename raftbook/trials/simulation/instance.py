@@ -1,0 +1,81 @@
+"""A participant's instance beside a simulated cluster. The venue is honest, so any alarm of it is false.
+
+Its books, and the feeds and messages of the nodes, are those of production. The voters' words reach it without
+signatures and without delay.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.errors import TapeError
+from raftbook.notary.checkpoints import digest_text
+from raftbook.records.feed import TapeChannel
+from raftbook.records.feed.accounts import account_event_to_json
+from raftbook.serving.instance.books import Books, Snapshot, Update, Witness, read_message
+from raftbook.tape.records import encode_books
+from raftbook.trials.simulation.mix import random_of
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.replay import InvariantError, require
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import TAPE_LEVEL
+
+MEAN_PAUSE_S: Final = 0.2
+
+
+class SimulatedInstance:
+    """It takes the tape from one node after the other, and holds its books against what all nodes would sign."""
+
+    def __init__(self, cluster: SimulatedCluster) -> None:
+        self._cluster = cluster
+        self._random = random_of(cluster.seed, "instance")
+        self._books: Books | None = None
+        self._tick()
+
+    def _tick(self) -> None:
+        self._cluster.scheduler.after(self._random.expovariate(1 / MEAN_PAUSE_S), self._tick)
+        nodes = [node for node in self._cluster.running if node.state.exchange.feature_level >= TAPE_LEVEL]
+        if nodes:
+            self.follow(self._random.choice(nodes), self._random.choice(nodes))
+
+    def follow(self, node: SimulatedNode, witness: SimulatedNode) -> None:
+        try:
+            books = self._books = self._books or self._take_books(node)
+            if witness.state.index >= books.index:
+                digest = digest_text(witness.state.blocks.place + encode_books(witness.state.exchange))
+                books.witnesses.setdefault(witness.node_id, Witness(witness.state.index, digest))
+            if node.state.index >= books.index:
+                self._take_tape(books, node)
+        except TapeError as error:
+            raise InvariantError(f"an instance raises a false alarm: {error}") from error
+        require(books.breach is None, f"an instance finds a breach: {books.breach and books.breach.error}")
+        require(not books.differ, f"an instance has other books than {books.differ}")
+        size = min(books.blocks.tree.size, witness.state.blocks.tree.size)
+        trees = books.blocks.tree_at(size), witness.state.blocks.tree_at(size)
+        require(None in trees or trees[0] == trees[1], f"an instance has another root than {witness.node_id}")
+
+    def _take_books(self, node: SimulatedNode) -> Books:
+        self._cluster.checks.recoveries["an instance takes books"] += 1
+        assert node.feed is not None
+        return Books(read_message(TapeChannel(lambda: node.state.blocks).snapshot(node.feed).message, Snapshot))
+
+    def _take_tape(self, books: Books, node: SimulatedNode) -> None:
+        assert node.feed is not None
+        messages, entries = TapeChannel().messages_after(node.feed, books.index), node.feed.entries_after(books.index)
+        if messages is None:  # The node has started again, or has taken a snapshot.
+            self._books = None
+            return
+        for message in messages:
+            books.take(read_message(message, Update))
+        self._cluster.checks.recoveries["an instance follows the tape"] += 1
+        trades = [event for entry in entries or () for event in entry.events if isinstance(event, Trade)]
+        for trade in trades if books.breach is None else ():
+            fill = account_event_to_json(trade, trade.maker_account, node.state.exchange.instruments)
+            require(not books.lacks(fill), f"an instance misses the trade {trade.trade_id} on the tape")
+
+    def finish(self) -> None:
+        """In a cluster at rest."""
+        for node in self._cluster.members:
+            if node.state.exchange.feature_level >= TAPE_LEVEL:
+                self.follow(node, node)

@@ -1,0 +1,138 @@
+"""What a seed draws for its life: features, faults and sizes. The number of a seed means nothing.
+
+Each life has only some of all there is, since one feature or fault can hide a bug that another one shows (Groce and
+others, "Swarm testing", 2012).
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+from random import Random
+from typing import Final, NamedTuple
+
+from raftbook.cluster.intake import IntakeLimits
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.sequencer import SequencerLimits
+from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.trials.simulation.world.settings import FAST_SYNCS_S, ClusterSettings, founders_of
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.commands import SetAccountLimits
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
+
+NEVER: Final = 10**9
+CROWDED_ORDERS_KEPT: Final = 20
+
+
+class Feature(StrEnum):
+    """What the clients of a life do, besides entering, replacing and canceling orders."""
+
+    MONEY = auto()
+    LISTS = auto()
+    """Lists and conditional orders, which bring money too."""
+    VENUE = auto()
+    """Schedules and contracts."""
+    ACCOUNT_LIMITS = auto()
+    MISTAKES = auto()
+    """Commands that are refused, and rare ones such as those about keys."""
+    FIX = auto()
+    CROWDED_FIX = auto()
+    """With FIX: small limits on reports, many idle sessions, bursts, and late readers."""
+    HEAVY_TRADER = auto()
+    INSTANCE = auto()
+
+
+SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
+"""Of the lives that have each feature. A heavy trader takes the most time."""
+
+
+class Mix(NamedTuple):
+    """`exotic_share` is as in OrderFlow. `faults` are the names of the only ones, or None if the nemesis draws them."""
+
+    settings: ClusterSettings
+    features: frozenset[Feature]
+    exotic_share: float
+    faults: tuple[str, ...] | None = None
+
+
+class Focus(NamedTuple):
+    """Narrows what seeds draw, to reach one thing sooner. None leaves the choice to the seed."""
+
+    member_count: int | None = None
+    features: tuple[Feature, ...] | None = None
+    faults: tuple[str, ...] | None = None
+
+
+NO_FOCUS: Final = Focus()
+
+
+def random_of(seed: int, purpose: str) -> Random:
+    return Random(f"{seed}/{purpose}")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
+
+
+def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
+    draw = random_of(seed, "mix")
+    drawn = [feature for feature, share in SHARES.items() if draw.random() < share]
+    features = frozenset(drawn if focus.features is None else focus.features)
+    exotic_share = draw.choice((0.0, 0.2, 0.5, 0.8))
+    count = draw.choice((3, 3, 3, 5, 5, 1))
+    count = focus.member_count or count
+    is_crowded = {Feature.FIX, Feature.CROWDED_FIX} <= features
+    settings = _draw_cluster(draw, count)._replace(
+        founding_commands=tuple(map(encode_command, OrderFlow(seed, exotic_share=exotic_share).instruments())),
+        closed_orders_kept=CROWDED_ORDERS_KEPT if is_crowded else CLOSED_ORDERS_KEPT,
+        has_feeds=Feature.INSTANCE in features,
+    )
+    if Feature.ACCOUNT_LIMITS in features:
+        settings = settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 60, 30)),))
+    if Feature.HEAVY_TRADER in features:
+        settings = settings._replace(intake=IntakeLimits(), proves_fairness=True)
+    return Mix(draw_writing(draw, settings), features, exotic_share, focus.faults)
+
+
+def _draw_cluster(draw: Random, count: int) -> ClusterSettings:
+    """Some clusters begin with the first release on one node or on all, and some with the previous one on all."""
+    beginnings = ((0, 1), (1, 1), (count, 1), (count, NEWEST_LEVEL - 1))
+    earlier_releases, earlier_level = draw.choices(beginnings, (9, 1, 1, 2))[0]
+    return ClusterSettings(
+        member_count=count,
+        raft=RaftSettings(
+            append_limit_bytes=draw.choice((600, 1 << 20)),
+            window_bytes=draw.choice((2_000, 8 << 20)),
+            # Nothing takes any time here, so a slice is one entry or all of them.
+            apply_slice_s=draw.choice((0.0, 0.005)),
+        ),
+        snapshot_entries=draw.choice((20, 100, NEVER)),
+        retain_entries=draw.randrange(7),
+        timers_late_s=draw.choice((0.01, 0.02, 0.05)),
+        sequencer=SequencerLimits(
+            max_in_flight=draw.choice((1, 3, 8)), max_entry_commands=draw.choice((3, 256)), max_entry_bytes=64 * 1024
+        ),
+        intake=IntakeLimits(
+            max_items=draw.choice((60, 100_000)),
+            account_max_items=draw.choice((40, 50_000)),
+            peer_max_items=draw.choice((20, 400_000, 400_000, 400_000)),
+        ),
+        founders=founders_of(count),
+        earlier_releases=earlier_releases,
+        earlier_level=earlier_level,
+        segment_size_bytes=draw.choice((2_000, 20_000, 1 << 26)),
+        longest_installation_s=draw.choice((0.0, 0.0, 0.5)),
+        snapshot_log_bytes=draw.choice((NEVER, NEVER, 10_000)),
+        retain_log_bytes=draw.choice((NEVER, 2_000)),
+        clock_drift=draw.choice((0.0, 0.0, 0.001, 0.1)),
+    )
+
+
+def draw_writing(draw: Random, settings: ClusterSettings) -> ClusterSettings:
+    """How the nodes write their logs.
+
+    In a third of the lives, they do as earlier releases: they write no zeros, and no commit notice waits. In half of
+    the others, the disks are so fast that a node's loop writes small batches itself.
+    """
+    if draw.random() < 1 / 3:
+        return settings._replace(raft=settings.raft._replace(notice_wait_s=0.0))
+    return settings._replace(
+        raft=settings.raft._replace(notice_wait_s=draw.choice((settings.raft.notice_wait_s, 0.02))),
+        sync_s=draw.choice((FAST_SYNCS_S, settings.sync_s)),
+        zeros_bytes=draw.choice((1_000, 10_000)),
+    )

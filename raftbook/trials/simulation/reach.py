@@ -1,0 +1,44 @@
+"""What a search has reached, and what it has never seen."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from raftbook.trials.simulation.life import Figures
+from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS
+from raftbook.vocabulary.types import EventKind, Reason
+
+RECOVERIES: Final = (
+    "a node starts from its snapshot",
+    "a node takes the snapshot of a peer",
+    "a node is rebuilt",
+    "another leader is elected",
+    "an entry is cut",
+    "a client gets the answer to a copy",
+    "an instance takes books",
+    "an instance follows the tape",
+)
+_REFUSALS_OF_ORDERS: Final = (EventKind.ORDER_REJECTED.label, EventKind.LIST_REJECTED.label)
+
+
+def never_seen(figures: Figures) -> dict[str, list[str]]:
+    """The commands, reasons, events and recoveries that exist, but that none of these lives had."""
+    told = {word for name in figures.events for word in name.split(": ")}
+    return {
+        "commands": [op for op in (*COMMANDS, *SESSION_COMMANDS) if not figures.commands[op]],
+        "reasons": [reason.value for reason in Reason if reason.value not in told],
+        "events": [kind.label for kind in EventKind if kind.label not in told],
+        "recoveries": [name for name in RECOVERIES if not figures.recoveries[name]],
+    }
+
+
+def refused_shares(figures: Figures) -> dict[str, float]:
+    """The share of all new orders and lists that each reason has refused, the largest first."""
+    refused: Counter[str] = Counter()
+    for name, times in figures.events.items():
+        kind, _, reason = name.partition(": ")
+        if kind in _REFUSALS_OF_ORDERS:
+            refused[reason] += times
+    orders = figures.commands["new"] + figures.commands["new_list"]
+    return {reason: times / orders for reason, times in refused.most_common()}
