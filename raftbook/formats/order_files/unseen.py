@@ -17,7 +17,8 @@ from typing import IO, TYPE_CHECKING, Final, TypeAlias
 from xml.etree.ElementTree import Element, fromstring, iterparse
 from zipfile import ZipFile
 
-from raftbook.formats.order_files.rows import ERROR_TEXT, error_fault, place_of
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.rows import ERROR_TEXT, cell_name, error_fault, place_of
 
 if TYPE_CHECKING:
     from xlrd import Book
@@ -34,6 +35,13 @@ _FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\
 """A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
 _MOST_REPEATS: Final = 1024
 """In .ods, a few bytes can repeat an error a billion times. Later rows and places are not noted."""
+_MOST_CELLS: Final = 100_000_000
+_MOST_COLUMNS: Final = 16_384
+_CELL_WITH_VALUE: Final = re.compile(
+    rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Za-z]+)(\d+)["'][^<>]*>\s*"""
+    rb"(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"  # Its formula.
+    rb"<(?:\w+:)?(?:is\b|v\b[^<>/]*>[^<])"
+)
 
 
 class Unseen:
@@ -88,6 +96,11 @@ class Package:
         names = [name for link, name in self._links(self.workbook()) if link.get("Type", "").endswith("/styles")]
         return self.read(names[0]) if names and self.has(names[0]) else b""
 
+    def sheets(self) -> list[str]:
+        """The names of the parts with cells, in .xlsx and .xlsb."""
+        links = self._links(self.workbook())
+        return [name for link, name in links if link.get("Type", "").endswith("/worksheet") and self.has(name)]
+
     def has(self, name: str) -> bool:
         return name in self._names
 
@@ -99,6 +112,34 @@ class Package:
         folder, _, name = part.rpartition("/")
         links = fromstring(self.read(_part_name(f"_rels/{name}.rels", folder)))
         return [(link, _part_name(link.get("Target", ""), folder)) for link in links]
+
+
+def refuse_vast_sheets(package: Package) -> None:
+    """Raises InvalidCommandError if the values of a sheet span too many cells.
+
+    calamine keeps the empty cells between them too, and aborts the process if memory is short. The sheets of .xls are
+    small, and calamine limits those of .ods itself.
+    """
+    if package.workbook() in ("", "content.xml"):
+        return
+    for name in package.sheets():
+        rows, columns = (_span_of_xlsb if name.endswith(".bin") else _span_of_xlsx)(package.read(name))
+        if columns > _MOST_COLUMNS:
+            raise InvalidCommandError("a cell is beyond the last column, so the workbook is damaged; save it as CSV")
+        if rows * columns > _MOST_CELLS:
+            raise InvalidCommandError(
+                f"the values of a sheet span A1:{cell_name(columns - 1, rows)}, which is more than {_MOST_CELLS:,} "
+                "cells; delete the values that are far from the table, or save the table as CSV"
+            )
+
+
+def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
+    """How many rows and columns it has, up to its last values."""
+    rows, columns = 0, set()
+    for cell in _CELL_WITH_VALUE.finditer(sheet):
+        rows = max(rows, int(cell[2]))
+        columns.add(cell[1])
+    return rows, max([place_of(letters.decode()) + 1 for letters in columns], default=0)
 
 
 def _part_name(path: str, folder: str = "") -> str:
@@ -261,6 +302,7 @@ def in_xls(data: bytes, sheet_name: str) -> Unseen:
 _ROW, _ERROR, _FORMULA_ERROR, _SHEET, _MERGED = 0, 3, 11, 156, 176
 _FORMAT, _STYLE, _BOOK_VIEW, _STYLES_OF_CELLS = 44, 47, 158, 617
 _NUMBERS: Final = (2, 5, 9)
+_VALUES: Final = range(2, 12)
 _HIDDEN: Final = 0x1000
 _OWN_HEIGHT: Final = 0x2000
 _STYLE_BITS: Final = 0xFFFFFF
@@ -296,6 +338,16 @@ def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
         elif kind == _STYLE:
             formats[len(formats)] = codes.get(record[2:4], "")
     return formats
+
+
+def _span_of_xlsb(sheet: bytes) -> tuple[int, int]:
+    number = rows = columns = 0
+    for kind, record in _records(sheet):
+        if kind == _ROW:
+            number = struct.unpack_from("<I", record)[0] + 1
+        elif kind in _VALUES:
+            rows, columns = max(rows, number), max(columns, struct.unpack_from("<I", record)[0] + 1)
+    return rows, columns
 
 
 def in_xlsb(package: Package, sheet_name: str) -> Unseen:

@@ -30,9 +30,20 @@ from raftbook.formats.order_files.unseen import (
     in_xls,
     in_xlsb,
     in_xlsx,
+    refuse_vast_sheets,
 )
 
-_OF_DAMAGE: Final = (CalamineError, BadZipFile, ParseError, zlib.error, struct.error, EOFError, KeyError, ValueError)
+OF_DAMAGE: Final = (
+    CalamineError,
+    BadZipFile,
+    ParseError,
+    zlib.error,
+    struct.error,
+    EOFError,
+    KeyError,
+    ValueError,
+    RuntimeError,  # zipfile raises it if a file is encrypted, or packed in an unknown way.
+)
 _NO_HEIGHT: Final = "is in a row without a height, which some programs show and others hide; set its height, or hide it"
 _Choice = str | Callable[[dict[str, Sheet]], str] | None
 """The name of a sheet, or a function that chooses one of the visible sheets."""
@@ -52,8 +63,7 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None) -> Sh
     """
     try:
         cells, unseen = _read(data, notes, name)
-    # zipfile raises RuntimeError if a file is encrypted, or packed in an unknown way.
-    except (*_OF_DAMAGE, RuntimeError) as error:
+    except OF_DAMAGE as error:
         raise InvalidCommandError(
             f"this is not an Excel workbook, or it is damaged ({error}); save the sheet as CSV"
         ) from error
@@ -81,6 +91,7 @@ def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]
     workbook = package.workbook()
     if not workbook:
         raise _refusal_of_archive(archive)
+    refuse_vast_sheets(package)
     if workbook == "content.xml":
         active_in, unseen_in = active_in_ods, in_ods
     else:

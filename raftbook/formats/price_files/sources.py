@@ -52,14 +52,14 @@ def sources_of(path: Path) -> list[Source]:
     if not may_be_workbook(head):
         return [Source(partial(_of_file, path))]
     if not head.startswith(ZIP):
-        return _sheets(path)
+        return _sheets(path, is_zipped=False)
     try:
         with ZipFile(path) as archive:
             names = archive.namelist()
     except (BadZipFile, ValueError, RuntimeError) as error:
         raise FaultError(f"the zip archive is damaged or incomplete; {_AGAIN}") from error
     if "[Content_Types].xml" in names or "content.xml" in names or "_rels/.rels" in names:
-        return _sheets(path)
+        return _sheets(path, is_zipped=True)
     names = [name for name in names if not _NO_DATA.fullmatch(name)]
     if len(names) != 1:
         raise FaultError(f"the zip archive holds {len(names)} files; unpack it, and name one of them")
@@ -173,10 +173,16 @@ def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[An
         raise FaultError(f"the JSON is damaged or incomplete; {_AGAIN}", f"row {count + 1}")
 
 
-def _sheets(path: Path) -> list[Source]:
+def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
     import python_calamine as calamine  # noqa: PLC0415 (it takes long to import)
 
+    from raftbook.formats.order_files.unseen import Package, refuse_vast_sheets  # noqa: PLC0415 (as above)
+    from raftbook.formats.order_files.workbooks import OF_DAMAGE  # noqa: PLC0415 (as above)
+
     try:
+        if is_zipped:
+            with ZipFile(path) as archive:
+                refuse_vast_sheets(Package(archive))
         with path.open("rb") as file:
             book = calamine.load_workbook(file)
         return [
@@ -184,7 +190,9 @@ def _sheets(path: Path) -> list[Source]:
             for one in book.sheets_metadata
             if one.typ == calamine.SheetTypeEnum.WorkSheet and one.visible == calamine.SheetVisibleEnum.Visible
         ]
-    except calamine.CalamineError as error:
+    except InvalidCommandError as error:
+        raise FaultError(str(error)) from error
+    except OF_DAMAGE as error:
         raise FaultError("this is not a workbook, or it is damaged; save the sheet as CSV") from error
 
 

@@ -47,6 +47,36 @@ def test_a_cell_without_its_value_is_refused_with_its_place(cell, fault):
     assert said.startswith(f"cell E3 (column 'Account') {fault}")
 
 
+@pytest.mark.parametrize("value", ["<v>1</v>", "<f>A1</f><v>1</v>", "<is><t>x</t></is>"])
+def test_a_value_in_the_last_cell_of_a_sheet_is_refused_and_does_not_abort_the_process(value):
+    cell = f'<c r="XFD1048576" t="{"inlineStr" if "<is>" in value else "n"}">{value}</c>'.encode()
+    with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:XFD1048576"):
+        read(workbook({"Orders": [NAMES, ORDER], "Other": [["a note"], [cell]]}))
+
+
+def test_a_far_value_is_refused_in_a_binary_workbook():
+    with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:NTP10002"):
+        read(binary_workbook([NAMES, [""] * 10_000, *[[]] * 9_999, ORDER], (0, 0, 0, 0)))
+
+
+def test_a_far_value_is_refused_in_an_open_document():
+    value = '<table:table-cell office:value-type="float" office:value="1"/>'
+    gap = '<table:table-cell table:number-columns-repeated="16000"/>'
+    rows = f'<table:table-row>{value}</table:table-row><table:table-row table:number-rows-repeated="1000000">{gap}'
+    with pytest.raises(InvalidCommandError, match="damaged"):
+        read(open_document(f"{rows}</table:table-row><table:table-row>{gap}{value}</table:table-row>"))
+
+
+def test_a_cell_beyond_the_last_column_is_damage():
+    with pytest.raises(InvalidCommandError, match="beyond the last column"):
+        read(workbook({"Orders": [NAMES, ORDER, [b'<c r="XFE3"><v>1</v></c>']]}))
+
+
+@pytest.mark.parametrize("rest", ["/>", "></c>", "><v/></c>", "><v></v></c>"])
+def test_a_far_cell_without_a_value_does_no_harm(rest):
+    assert read(workbook({"Orders": [NAMES, ORDER, [f'<c r="XFD1048576" s="0"{rest}'.encode()]]}))[0] == [ALICE]
+
+
 def test_a_row_of_errors_is_not_an_empty_row():
     assert [number for number, _ in faults(workbook({"Orders": [NAMES, [NOT_AVAILABLE] * 5, ORDER]}))] == [2]
 
