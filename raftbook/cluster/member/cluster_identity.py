@@ -93,16 +93,19 @@ class ClusterIdentity:
         """A founder with an empty log has its vote for a new cluster. In one that exists, it may have lost its disk."""
         return self._folder.journal.last_index > 0 or self.is_confirmed(candidate)
 
-    def may_follow(self, leader: str) -> bool:
-        """Before each message that brings entries. With an empty log, this member joins the cluster of its leader."""
+    def may_follow(self, leader: str, *, is_installing: bool) -> bool:
+        """Before each message that brings entries. With an empty log, this member joins the cluster of its leader.
+
+        It joins none while it installs a snapshot, since that may be of another cluster.
+        """
         if self._folder.journal.last_index > 0:
             return True
         notice = self._notices.get(leader)
         if notice is None or notice.binding is None:
             return self.notice.binding is None
-        if self._folder.binding is None:
+        if self._folder.binding is None and not is_installing:
             self._bind(notice.binding)
-        return True
+        return self._folder.binding is not None
 
     def _bind(self, binding: Binding) -> None:
         """Raises as the constructor does."""

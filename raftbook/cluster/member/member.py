@@ -431,7 +431,8 @@ class Member:
         identity = self.identity
         if type(message) is VoteRequest and not identity.may_vote_for(peer):
             return
-        if type(message) in (AppendEntries, SnapshotChunk) and not identity.may_follow(peer):
+        brings_entries = type(message) in (AppendEntries, SnapshotChunk)
+        if brings_entries and not identity.may_follow(peer, is_installing=self.raft.installation is not None):
             return
         try:
             self.raft.received(peer, message)

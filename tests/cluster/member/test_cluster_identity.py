@@ -263,6 +263,23 @@ def test_a_recovered_node_goes_on_if_it_meets_an_old_node_that_it_has_never_hear
         assert cluster.nodes["n1"].leads
 
 
+def test_an_empty_node_that_installs_a_snapshot_joins_no_other_cluster_meanwhile():
+    """It would have the id of one cluster and the state of the other, and confirm entries that it does not store."""
+    with make_cluster(5, has_id=False, snapshot_entries=10, retain_entries=0, longest_installation_s=20.0) as cluster:
+        trade(cluster, 25)
+        recovered, emptied, *_ = cluster.others(cluster.settle())
+        cluster.network.cut_off(recovered.node_id)
+        recover(recovered)
+        trade(cluster, 1, recovered.node_id)
+        empty(emptied)
+        cluster.wait(lambda: emptied.raft.installation is not None)
+        cluster.network.heal_all()
+        cluster.wait(lambda: recovered.node_id in emptied.member.heard)
+        cluster.run_for(0.5)
+        assert emptied.raft.installation is not None
+        assert ids_of([emptied]) == {None} != ids_of([recovered])
+
+
 def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confirmed():
     with make_cluster(retain_entries=0) as cluster:
         trade(cluster, 3)
