@@ -13,7 +13,7 @@ from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.formats.json.typed.spellings import value_of
 from raftbook.vocabulary.fields import ANY_NUMBER
-from raftbook.vocabulary.types import Number
+from raftbook.vocabulary.types import TIME_ZONE_PATTERN, Number
 
 LONGEST_WAIT_S = 0.05
 """Where a request would wait for what never comes, it shall not take long to find out."""
@@ -76,6 +76,8 @@ def as_written(value: Any, field: str = "") -> Any:
         value = int(value)
     if isinstance(value, str | int) and value_of(field, str(value)) != str(value):
         return "no spelling"  # A node understands "Buy" and "LMT", which the document leaves out.
+    if field == "time_zone" and isinstance(value, str) and TIME_ZONE_PATTERN.fullmatch(value):
+        return "Europe/Berlin"  # The schema cannot list the zones that a node knows.
     if field in ("price", "stop_price") and is_only_for_contracts(value):
         return "1"
     if isinstance(value, int) and not isinstance(value, bool):
