@@ -223,12 +223,19 @@ class AccidentChecks(Invariants):
         # Two machines with one node id never talk to each other.
         others = [node for node in self._cluster.running if node.node_id != leader.node_id]
         knowing = [node for node in others if node.state.watermarks.get(origin, 0) >= sequence]
+        # A cluster that was recovered from this one is another cluster. Its nodes keep this leader out, and say why.
+        knowing = [node for node in knowing if leader.member.identity.cluster_id not in _earlier_ids(node)]
         has_id = leader.member.identity.cluster_id is not None
         if not has_id and any(node.member.identity.cluster_id for node in knowing):
             return  # Its cluster has got an id since, and keeps this one out.
         is_beyond_help = not knowing and (self.has_copies or not has_id)
         require(is_beyond_help, f"{leader.machine} leads without {origin}/{sequence}, and no node says so")
         self.beyond_help.add(ONLY_VOTER if len(leader.raft.voters) == 1 else NOT_KNOWN)
+
+
+def _earlier_ids(node: Machine) -> tuple[str, ...]:
+    binding = node.member.identity.notice.binding
+    return () if binding is None else binding.earlier_ids
 
 
 def _holds(journal: Journal, index: int, entry: bytes) -> bool:

@@ -88,7 +88,8 @@ class HeavyTrader:
         if leader.state.exchange.feature_level < NEWEST_LEVEL:
             hand_in(leader, [RaiseLevel(NEWEST_LEVEL)])
             cluster.wait(lambda: all(node.state.exchange.feature_level == NEWEST_LEVEL for node in cluster.members))
-            cluster.settle()  # The log now names the members.
+        cluster.wait(lambda: bool(cluster.table))  # Nodes that the log does not name are no members from then on.
+        cluster.settle()
         self._random.choice(cluster.members).enter(self._round(), batch_of=_NAME)
         waits: list[int] = []
         for node in cluster.members:

@@ -49,7 +49,8 @@ class Pasts:
         """From the node that knows most, as a leader that sent a snapshot does."""
         other = max(self._stores.values(), key=lambda other: other.index)
         items = _answered(other, FindItems(store.index, up_to, len(store.begun)))
-        assert items.through > store.index, f"nobody knows what came after {store.index}, up to {up_to}"
+        has_more = items.through > store.index or items.item_count > 0  # A large entry takes several pages.
+        assert has_more, f"nobody knows what came after {store.index}, up to {up_to}"
         store.add_page(items.through, decompress(items.items, items.item_count))
 
     def differences(self, node_ids: Iterable[str]) -> list[str]:
