@@ -154,7 +154,7 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
 
     def is_at_rest() -> bool:
         is_idle = cluster.is_healthy and all(client.is_idle for client in clients)
-        return is_idle and not any(node.member.storage_full or node.has_work_left for node in cluster.members)
+        return is_idle and not any(_knows_full_disk(cluster, node) or node.has_work_left for node in cluster.members)
 
     # Some lives give a leader less room than its peers hold, which no configuration can. It takes the rest in rounds.
     rounds = sum(len(node.member.intake) for node in cluster.running) // cluster.settings.intake.peer_max_items
@@ -167,6 +167,12 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
         cluster.wait(partial(_have_executed, cluster, origin, sequence), timeout_s=COMMIT_S)
     cluster.settle()
     return recovered_at - healed_at, converged_at - healed_at
+
+
+def _knows_full_disk(cluster: SimulatedCluster, node: SimulatedNode) -> bool:
+    """A node refuses orders until the next report of a peer says that its disk has room again."""
+    heard = [node.member.heard.get(peer.node_id) for peer in cluster.members]
+    return node.member.storage_full or any(one is not None and one.report.storage_full for one in heard)
 
 
 def _have_executed(cluster: SimulatedCluster, origin: str, sequence: int) -> bool:
