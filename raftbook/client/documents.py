@@ -585,7 +585,8 @@ class AccountSummary(TypedDict):
 class Usage(TypedDict):
     """How much of its limits an account uses. A limit of 0 means no limit.
 
-    Its icebergs hold `allowance_held` of the `allowance`. `allowance_used` comes back within 10 seconds.
+    Its icebergs hold `allowance_held` of the `allowance`.
+    Each second, `allowance_used` falls by a tenth of the `allowance`.
     `own_limits` names the limits that were set for this account. The others are those of the venue.
     """
 

@@ -245,7 +245,7 @@ def show(
 def limits(
     *,
     account: str | None = typer.Argument(None, metavar="ACCOUNT", help="Only this account, such as alice."),
-    venue: bool = options.flag("--venue", "Set the limits of every account that has none of its own."),
+    venue: bool = options.flag("--venue", "Set the default limits. Accounts with their own limits keep them."),
     max_open_orders: int | None = options.number(
         "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0
     ),

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 ROOM_FACTOR: Final = 4
-"""An account that uses half of a limit or more gets so many times what it uses."""
+"""If an account uses half of a limit or more, its own limit is its use times this factor."""
 
 _LIMITS: Final = ("max_open_orders", "allowance")
 

@@ -326,7 +326,8 @@ class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
 class Usage(Struct, kw_only=True, forbid_unknown_fields=True):
     """How much of its limits an account uses. A limit of 0 means no limit.
 
-    Its icebergs hold `allowance_held` of the `allowance`. `allowance_used` comes back within 10 seconds.
+    Its icebergs hold `allowance_held` of the `allowance`.
+    Each second, `allowance_used` falls by a tenth of the `allowance`.
     `own_limits` names the limits that were set for this account. The others are those of the venue.
     """
 
