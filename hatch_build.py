@@ -333,6 +333,8 @@ class CompiledHook(BuildHookInterface[Any]):
             raise ValueError(f"{SWITCH} is {setting!r}; set it to 1 to require a compiled engine, or to 0 for none")
         if setting == "0":
             return f"{SWITCH}=0 asks for it"
+        if sys.platform == "win32":
+            return "the engine is not compiled on Windows"
         if find_compiler() is None:
             return "there is no working C compiler with the headers of Python (Debian: apt-get install gcc python3-dev)"
         return ""

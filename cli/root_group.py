@@ -5,6 +5,7 @@ A command is loaded when it runs, since loading all of them takes longer than mo
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -19,6 +20,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 from cli.common.repeated_options import Command
 from cli.display.errors import BROKEN_PIPE_EXIT_CODE, ExitCode, WrongUsageError, option_of, sentence_of, tell
 from cli.display.output import write_in_any_locale
+from raftbook.basics.systems import IS_WINDOWS, refuse_on_windows
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 
 
@@ -58,8 +60,11 @@ read_values_plainly()
 
 WHOLE_SENTENCE: Final = 1_000
 """The list of commands cuts a first sentence above this length. None is so long."""
-_NOT_ON_WINDOWS: Final = ("fcntl", "resource", "termios")
-"""Modules of Python that nodes need and Windows lacks."""
+NOT_ON_WINDOWS: Final = frozenset(
+    {"node", "gateway", "instance start", "certs", "backup", "restore", "log"}
+    | {"simulate", "sandbox", "sandbox run", "demo", "bench"}
+)
+"""The commands, and groups of commands, that run nodes or use their files."""
 
 
 class Place(NamedTuple):
@@ -195,6 +200,9 @@ class RootGroup(Group):
         """Loads the command that `args` begin with. Returns its name, the command, and the other arguments."""
         if " ".join(args[:2]) in PLACES:  # `sandbox` is a command, and so is `sandbox run`.
             args = [" ".join(args[:2]), *args[2:]]
+        if not ctx.resilient_parsing:  # A shell may be completing the line.
+            for words in NOT_ON_WINDOWS & {args[0], " ".join(args[:2])}:
+                refuse_on_windows(f"`raftbook {words}`")
         if args[0] not in PLACES:
             groups = [name for name, (_, place) in PLACES.items() if place.is_group]
             meant = [f"`raftbook {group} {args[0]}`" for group in groups if args[0] in self._load(group).commands]
@@ -215,17 +223,14 @@ class RootGroup(Group):
             unknown = isinstance(error, OutcomeUnknownError)
             code = ExitCode.WRONG_USAGE if is_usage else ExitCode.OUTCOME_UNKNOWN if unknown else ExitCode.FAILED
             raise typer.Exit(code) from error
-        except ModuleNotFoundError as error:
-            if error.name not in _NOT_ON_WINDOWS:
-                raise
-            tell("this command does not run on Windows; use raftbook in WSL (`wsl --install`), on Linux or on macOS")
-            raise typer.Exit(ExitCode.FAILED) from error
         except UnicodeEncodeError as error:
             if error.reason != "surrogates not allowed":  # Python keeps unreadable bytes of arguments as surrogates.
                 raise
             tell("an argument has characters that this locale cannot read; check it, or set LC_ALL=C.UTF-8")
             raise typer.Exit(ExitCode.WRONG_USAGE) from error
-        except BrokenPipeError as error:
+        except OSError as error:
+            if not _is_broken_pipe(error):
+                raise
             # Redirect standard output to the null device, so that Python's last flush does not fail as well.
             null = os.open(os.devnull, os.O_WRONLY)
             os.dup2(null, sys.stdout.fileno())
@@ -239,7 +244,7 @@ class RootGroup(Group):
         prog_name: str | None = None,
         complete_var: str | None = None,
         standalone_mode: bool = True,
-        windows_expand_args: bool = True,
+        windows_expand_args: bool = False,  # Typer would turn `--accounts *` into the names of files.
         **extra: Any,
     ) -> Any:
         """Runs the command in `args` and exits with its code. Returns the code instead if `standalone_mode` is off."""
@@ -253,6 +258,13 @@ class RootGroup(Group):
         if standalone_mode:
             sys.exit(exit_code if isinstance(exit_code, int) else ExitCode.DONE)
         return exit_code
+
+
+def _is_broken_pipe(error: OSError) -> bool:
+    """Windows reports a pipe without a reader as an invalid argument."""
+    if IS_WINDOWS and error.errno == errno.EINVAL:
+        return error.filename is None and not sys.stdout.isatty()
+    return isinstance(error, BrokenPipeError)
 
 
 def _tell_usage_error(error: typer.TyperException) -> int:

@@ -4,6 +4,7 @@
     ├── ConfigError             a configuration file, key or variable; the message names file, key and fix
     │   └── CertificateError    a certificate or its private key; the message names the command that mends it
     ├── PriceFileError          a file of recorded prices that is missing, damaged or of an unknown form
+    ├── UnsupportedSystemError  this part of raftbook does not run on Windows
     ├── AddressInUseError       another process listens on a configured address
     ├── StorageError            the node's own files
     │   ├── StorageFullError    no room is left, or so little that nothing new is taken
@@ -65,6 +66,10 @@ class CertificateError(ConfigError):
 
 class PriceFileError(RaftbookError):
     code = "price_file_invalid"
+
+
+class UnsupportedSystemError(RaftbookError):
+    code = "system_unsupported"
 
 
 class AddressInUseError(RaftbookError):

@@ -10,6 +10,7 @@ import importlib
 import re
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hatchling.builders.wheel import WheelBuilder
@@ -107,6 +108,14 @@ def test_a_wheel_has_the_python_modules_where_nothing_is_to_be_compiled_or_can_b
     told = capfd.readouterr().err
     assert "installing the Python modules as they are, because" in told
     assert reason in told
+
+
+def test_a_wheel_for_windows_has_the_python_modules(monkeypatch, capfd):
+    monkeypatch.delenv(hatch_build.SWITCH, raising=False)
+    monkeypatch.setattr(hatch_build, "find_compiler", lambda: "clang")
+    monkeypatch.setattr(hatch_build, "sys", SimpleNamespace(**vars(sys) | {"platform": "win32"}))
+    assert initialize() == {}
+    assert "not compiled on Windows" in capfd.readouterr().err
 
 
 def test_a_wheel_has_the_python_modules_where_compiling_fails(monkeypatch, capfd, tmp_path):

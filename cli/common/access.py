@@ -8,6 +8,7 @@ def instruments(*, access: Access, output: options.Output = None) -> None:
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import json
 import os
@@ -21,6 +22,7 @@ from urllib.parse import urlsplit
 import typer
 
 from cli.display.errors import WrongUsageError, tell
+from raftbook.basics.systems import IS_WINDOWS
 from raftbook.errors import CertificateError, ConfigError, InvalidKeyError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
@@ -93,11 +95,13 @@ def _key_in(path: Path, *, warn: bool) -> str:
         raise typer.BadParameter(
             f"cannot read {path} ({reason}); save the key that `raftbook account create` printed in this file"
         ) from error
-    # Like ssh, warn only the owner of the file, since nobody else can change its permissions.
-    if warn and stat.S_ISREG(status.st_mode) and status.st_uid == os.getuid() and status.st_mode & _OTHERS:
+    # Like ssh, warn only the owner of the file, since nobody else can change its permissions. Windows has other ones.
+    is_own = not IS_WINDOWS and status.st_uid == os.getuid()
+    if warn and is_own and stat.S_ISREG(status.st_mode) and status.st_mode & _OTHERS:
         remedy = f"run `chmod 600 {shlex.quote(str(path))}`"
         tell(f"other users of this machine can read or change the key in {path}; {remedy}")
-    key = content.decode("utf-8-sig", "replace").strip()
+    is_utf16 = content.startswith(codecs.BOM_UTF16_LE)  # What `>` writes in Windows PowerShell.
+    key = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip()
     if key.startswith("{"):  # What `raftbook account create` prints.
         with contextlib.suppress(ValueError):
             key = str(json.loads(key).get("key", key))

@@ -8,7 +8,6 @@ its place.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import stat
 import sys
@@ -346,6 +345,7 @@ def _writer(output: OutputFormat | None) -> Callable[[Json], None]:
 
 KEPT_S: Final = 12 * 3600
 """Until the next trading day, when an equal order is a new one."""
+LOCK_WAIT_S: Final = 30.0
 
 
 class LostOrder(msgspec.Struct):
@@ -394,8 +394,7 @@ class LostAnswers:
         if not self._changes:
             return
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with self._path.with_suffix(".lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with _locked(self._path.with_suffix(".lock")):
             changed = (_read(self._path) | self._changes).items()
             orders = {name: order for name, order in changed if order is not None}
             written = self._path.with_suffix(".new")
@@ -403,6 +402,19 @@ class LostAnswers:
             written.replace(self._path)
             if not orders:
                 self._path.unlink()
+
+
+@contextlib.contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    """Keeps other processes out of the block. SQLite can lock a file on every system. Raises OSError."""
+    import sqlite3
+
+    try:
+        with contextlib.closing(sqlite3.connect(path, timeout=LOCK_WAIT_S)) as lock:
+            lock.execute("BEGIN EXCLUSIVE")
+            yield
+    except sqlite3.Error as error:
+        raise OSError(None, str(error), str(path)) from error
 
 
 def _read(path: Path) -> dict[str, LostOrder]:

@@ -18,13 +18,14 @@ import inspect
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
-from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 from contextlib import AbstractAsyncContextManager
 from copy import copy
 from functools import wraps
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
+from raftbook.basics.systems import IS_WINDOWS
 from raftbook.client.arguments import CommandLike, checked_commands
 from raftbook.client.client import RaftbookClient
 from raftbook.client.feed import Feed
@@ -104,6 +105,8 @@ class LoopThread(Runner):
             raise RuntimeError("this client is closed; create another one with raftbook.connect()")
         future = self.start(work)
         try:
+            while IS_WINDOWS and not future.done():  # Ctrl-C does not interrupt a wait there.
+                wait([future], timeout=0.1)
             return future.result()
         except BaseException:
             future.cancel()

@@ -14,6 +14,7 @@ from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.systems import refuse_on_windows
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 
@@ -69,6 +70,7 @@ class Sandbox:
         """The node that answered `kill_leader`. If it was the leader, it still accepts connections for a moment."""
 
     def __enter__(self) -> Self:
+        refuse_on_windows("the sandbox")
         if self._process is not None:
             raise ConfigError("this sandbox runs already; use one `with` block for it")
         self._process = process = subprocess.Popen(  # noqa: S603 (it runs our own module)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.errors import RaftbookError
+from raftbook.errors import RaftbookError, UnsupportedSystemError
 
 if TYPE_CHECKING:
     from raftbook.sandbox.handle import Sandbox
@@ -32,8 +32,11 @@ def raftbook_sandbox_options() -> dict[str, object]:
 def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> Iterator[Sandbox]:
     from raftbook.sandbox.handle import Sandbox  # noqa: PLC0415 (see above)
 
-    with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
-        yield sandbox
+    try:
+        with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
+            yield sandbox
+    except UnsupportedSystemError as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
 
 
 @pytest.fixture

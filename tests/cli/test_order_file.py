@@ -344,3 +344,13 @@ def test_a_file_of_another_exchange_gives_raftbooks_own_words():
         "time_in_force",
     }
     assert command.document["op"] == "new"
+
+
+def test_lost_answers_are_saved_by_one_process_at_a_time(tmp_path, monkeypatch):
+    monkeypatch.setattr(bulk_submission, "LOCK_WAIT_S", 0.0)
+    lost = LostAnswers(tmp_path / "lost.json")
+    lost.lose(7, "a")
+    with bulk_submission._locked(tmp_path / "lost.lock"), pytest.raises(OSError, match=r"locked.*lost\.lock"):
+        lost.save()
+    lost.save()
+    assert LostAnswers(tmp_path / "lost.json").take(7) == "a"

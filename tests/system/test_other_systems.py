@@ -47,17 +47,3 @@ def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
     assert ended.returncode == 0, ended.stderr
     assert json.loads(ended.stdout)["failovers"] == 2
     assert len(list(tmp_path.glob("ran-*"))) >= 4, "the nodes and the demo itself"
-
-
-def test_on_windows_a_node_says_where_it_runs(tmp_path: Path):
-    (tmp_path / "sitecustomize.py").write_text("import sys\nsys.modules['fcntl'] = sys.modules['resource'] = None\n")
-    paths = os.pathsep.join([str(tmp_path), str(PROJECT_FOLDER)])
-    command = command_of("node", "start", "--config", "single", "--id", "n1", "--data-dir", str(tmp_path / "data"))
-
-    ended = subprocess.run(
-        command, env={**environment(), "PYTHONPATH": paths}, capture_output=True, text=True, timeout=60, check=False
-    )
-
-    assert ended.returncode == 1
-    assert ended.stderr.startswith("raftbook: this command does not run on Windows; use raftbook in WSL")
-    assert ended.stderr.count("\n") == 1

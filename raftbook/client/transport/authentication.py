@@ -110,13 +110,13 @@ def _is_loopback(host: str) -> bool:
 
 
 _MOST_DIGITS: Final = 19
-_STEADY: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Unlike the monotonic clock of Linux, this clock continues while the machine sleeps."""
+_STEADY: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+"""Unlike the monotonic clock of Linux, this clock continues while the machine sleeps. None on Windows."""
 
 
 def steady_ns() -> int:
     """The time of a clock that nobody adjusts. Only differences between its readings have a meaning."""
-    return time.clock_gettime_ns(_STEADY)
+    return time.monotonic_ns() if _STEADY is None else time.clock_gettime_ns(_STEADY)
 
 
 class ClusterClock:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import resource
 import sys
 from contextlib import suppress
 from typing import Final
@@ -49,6 +48,8 @@ async def read_roster_apart(data: bytes, assets: dict[str, int], for_all: list[s
 
 
 def main() -> None:
+    import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
+
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with suppress(ValueError):  # The limit is lower already, or the system has none.
         resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))

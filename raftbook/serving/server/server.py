@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import resource
 import socket
 import ssl
 import sys
@@ -48,6 +47,8 @@ NewConnection = Callable[[ServerState, Share, Callable[[], None]], ClientConnect
 
 
 def _max_client_connections() -> int:
+    import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
+
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if limit == resource.RLIM_INFINITY else limit - min(RESERVED_DESCRIPTORS, limit // 2)
 

@@ -24,7 +24,6 @@ taken back.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import weakref
 from collections.abc import Callable, Iterator
@@ -32,7 +31,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Literal, Protocol
 
+from raftbook.basics.systems import IS_WINDOWS
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
+
+if not IS_WINDOWS:  # `in_memory` imports this file there too.
+    import fcntl
 
 Durability = Literal["fsync", "os"]
 
@@ -379,7 +382,8 @@ def _forget_descriptors_in_child() -> None:
         disk.close()
 
 
-os.register_at_fork(after_in_child=_forget_descriptors_in_child)
+if not IS_WINDOWS:
+    os.register_at_fork(after_in_child=_forget_descriptors_in_child)
 
 
 _NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS, errno.ENOTTY)
