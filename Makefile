@@ -13,7 +13,7 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-system test-campaigns test-slow soak lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
-	fix-failover mutants compiled interpreted test-compiled test-interpreted format lock clean
+	fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
 	$(BIN)/raftbook demo
@@ -91,6 +91,10 @@ chaos: .venv/ready
 fix-failover: .venv/ready
 	$(BIN)/python -m tests.system.fix_engines.installation
 	$(BIN)/python -m tests.system.fix_engines.failover $(FIX_FAILOVER)
+
+# Measures orders and failovers with 1, 40 and 150 ms between the nodes. DISTANCE="--round-trip-ms 80" measures your own.
+distance: .venv/ready
+	$(BIN)/python -m tests.system.distance $(DISTANCE)
 
 # Sends a real node what its OpenAPI document allows and forbids. FUZZ_API="--seed 7 --max-examples 20" repeats a run.
 fuzz-api: .venv/ready

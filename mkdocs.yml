@@ -125,6 +125,7 @@ nav:
           - operating/rolling-upgrade.md
           - operating/backup-and-restore.md
           - operating/capacity.md
+          - operating/distance.md
           - operating/sharding.md
       - Emergencies:
           - operating/replacing-a-machine.md

@@ -118,7 +118,7 @@ class Access(NamedTuple):
         typer.Option(
             "--url",
             metavar="URL",
-            help="The address of a node, or of several, separated by commas. The first that answers is used.",
+            help="The address of a node, or of several, separated by commas. The leader among them is preferred.",
             envvar="RAFTBOOK_URL",
             rich_help_panel=PANEL,
         ),
@@ -141,7 +141,7 @@ class Access(NamedTuple):
     ] = None
 
 
-def open_client(access: Access, *, timeout_s: float = 10.0) -> RaftbookClient:
+def open_client(access: Access, *, timeout_s: float = 10.0, prefer_leader: bool = True) -> RaftbookClient:
     """A client with these options. Raises WrongUsageError if one of them is not valid."""
     from raftbook.client import RaftbookClient
 
@@ -153,6 +153,7 @@ def open_client(access: Access, *, timeout_s: float = 10.0) -> RaftbookClient:
             ca_file=access.ca_file,
             certificate_file=access.certificate_file,
             key_file=access.certificate_key_file,
+            prefer_leader=prefer_leader,
         )
     except (CertificateError, InvalidKeyError) as error:
         raise WrongUsageError(str(error)) from error

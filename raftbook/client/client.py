@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from copy import copy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
@@ -27,12 +28,13 @@ from raftbook.client.order_lines import OrderLines
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
-from raftbook.client.submitting import Delivery, Submitting, with_not_after
+from raftbook.client.submitting import Delivery, Submitting, is_definite, with_not_after
 from raftbook.client.tables import BookTable, Table, documents_of
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
+from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.transport.signatures import Collector
 from raftbook.client.transport.stream_connection import Encoding, Streams
@@ -101,6 +103,7 @@ class RaftbookClient:
     - `ca_file` holds the cluster's CA certificate, for https URLs. The default is the system's list of CAs.
     - `certificate_file` and `key_file` hold the client's own certificate, if the nodes require one.
     - `encoding` is the format of WebSocket messages: "json" or "cbor". With "json", compiled sessions use binary.
+    - `prefer_leader` lets the client move to the leader, if that is among several `urls`. Orders are fastest there.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
     Raises ConfigError if a parameter is not valid; its subclass CertificateError is about certificate files, and
@@ -117,6 +120,7 @@ class RaftbookClient:
         key_file: Path | str | None = None,
         encoding: Encoding = "json",
         transport: httpx.AsyncBaseTransport | None = None,
+        prefer_leader: bool = True,
     ) -> None:
         checked_urls = checked_urls_of(urls)
         tls = None
@@ -127,6 +131,7 @@ class RaftbookClient:
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
+        self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._lines = OrderLines(self._http) if transport is None else None
 
     async def __aenter__(self) -> Self:
@@ -137,6 +142,7 @@ class RaftbookClient:
 
     async def aclose(self) -> None:
         """Closes all connections, feeds and sessions."""
+        await self._leader.close()
         await self._http.aclose()
         if self._lines is not None:
             await self._lines.close()
@@ -187,6 +193,7 @@ class RaftbookClient:
         self._http.know(checked_urls)
         other = copy(self)
         other._nodes = Nodes(list(checked_urls), are_all=True)  # noqa: SLF001 (of this class)
+        other._leader = LeaderPreference(self._http, other._nodes)  # noqa: SLF001 (as above)
         return other
 
     # ---------------------------------------------------------------- submissions
@@ -279,11 +286,12 @@ class RaftbookClient:
         documents = self._documents(commands)
         if not documents:
             return []
-        await self._learn_cluster()
+        await self._choose_node()
         now_ns = self.log_time_now
         delivery = Delivery([with_not_after(document, now_ns) for document in documents])
         submitting = Submitting(self._http, self._nodes, self._timeout_s, self._lines)
-        return await submitting.deliver(delivery, wait_s=float(wait_s))
+        with self._leader.sending():
+            return await submitting.deliver(delivery, wait_s=float(wait_s))
 
     def _documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
         return [as_document(command, self._http.new_id) for command in checked_commands(commands)]
@@ -302,10 +310,14 @@ class RaftbookClient:
             ProblemError: the node refused the request. No command was taken.
         """
         documents = self._documents(commands)
-        await self._learn_cluster()
+        await self._choose_node()
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
         submitting = Submitting(self._http, self._nodes, self._timeout_s)
-        return await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
+        with self._leader.sending():
+            reports = await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
+            if not all(map(is_definite, reports)):
+                self._leader.doubt()
+        return reports
 
     async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float = 0.0) -> list[Report]:
         """Returns the reports of `count` consecutive submissions. Waits up to `wait_s` for pending ones.
@@ -333,13 +345,14 @@ class RaftbookClient:
         Raises OutcomeUnknownError if the connection breaks, or if no command is executed for `stall_timeout_s`. The
         error lists the positions without an answer. No command after the last of them was sent.
         """
-        await self._learn_cluster()
+        await self._choose_node()
         node = self.at(self._nodes.current)
         reports = Pipeline(node, window=window, batch=batch, stall_timeout_s=stall_timeout_s).run(commands)
         try:
-            async for position, report in reports:
-                self._nodes.heard(report["log_index"] or 0)
-                yield position, report
+            with self._leader.sending():
+                async for position, report in reports:
+                    self._nodes.heard(report["log_index"] or 0)
+                    yield position, report
         finally:
             await reports.aclose()
 
@@ -799,7 +812,10 @@ class RaftbookClient:
 
     async def cluster(self) -> Cluster:
         """Returns the state of the cluster as one node sees it. The client then knows all nodes."""
+        if not self._nodes.are_known:
+            self._leader.begin_contact()
         answer = await self._ask("/v1/cluster", {})
+        self._leader.heard_cluster(answer)
         self._nodes.learn(urls_of_members(answer))
         return cast("Cluster", answer.document)
 
@@ -977,7 +993,20 @@ class RaftbookClient:
         the connection ends, its node cancels all orders of this account.
         """
         streams = self._streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
-        return Session(streams, max_outstanding=max_outstanding, cancel_on_disconnect=cancel_on_disconnect)
+        return Session(
+            streams,
+            max_outstanding=max_outstanding,
+            cancel_on_disconnect=cancel_on_disconnect,
+            stay=self._stay,
+            doubt=self._leader.doubt,
+        )
+
+    @asynccontextmanager
+    async def _stay(self) -> AsyncIterator[None]:
+        if not self._http.is_closed:  # Otherwise the session says so.
+            await self._choose_node()
+        with self._leader.sending():
+            yield
 
     def _streams(self, *, wants_binary: bool = False) -> Streams:
         return Streams(self._http, self._nodes, self._encoding, self._learn_cluster, wants_binary=wants_binary)
@@ -996,7 +1025,13 @@ class RaftbookClient:
         if unknown := sorted(read.keys() - {"consistency", "at_least"}):
             raise TypeError(f"{unknown[0]}: unknown argument; a read also takes consistency and at_least")
         freshness = given(consistency=read.get("consistency"), at_least=_text(read.get("at_least")))
-        return await self.get(path, {**given(**parameters), **freshness}, wait_s=READ_WAIT_S if freshness else 0.0)
+        asked = given(**parameters)
+        await self._choose_node()
+        seen_index = None if "at_least" in freshness else self._leader.at_least
+        freshness |= given(at_least=_text(seen_index))
+        answer = await self.get(path, {**asked, **freshness}, wait_s=READ_WAIT_S if freshness else 0.0)
+        self._leader.has_read(seen_index or 0)
+        return answer
 
     async def _ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
         return await read_anywhere(self._http, self._nodes, path, parameters, timeout_s=self._timeout_s, wait_s=wait_s)
@@ -1010,6 +1045,10 @@ class RaftbookClient:
             if error.status != 401 or len(self._nodes) == 1:
                 raise
             self._nodes.move_on(url)
+
+    async def _choose_node(self) -> None:
+        await self._learn_cluster()
+        await self._leader.follow()
 
     async def _learn_cluster(self) -> None:
         if not self._nodes.are_known:

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
@@ -69,8 +70,20 @@ class Session:
     """How often the session connected again."""
 
     def __init__(
-        self, streams: Streams, *, max_outstanding: int = MAX_OUTSTANDING, cancel_on_disconnect: str | None = None
+        self,
+        streams: Streams,
+        *,
+        max_outstanding: int = MAX_OUTSTANDING,
+        cancel_on_disconnect: str | None = None,
+        stay: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+        doubt: Callable[[], None] = lambda: None,
     ) -> None:
+        """`stay` chooses the client's node, and keeps the client from leaving it while the session is open.
+
+        The session calls `doubt` if it ends while commands have no answer.
+        """
+        self._stay, self._doubt = stay, doubt
+        self._staying = AsyncExitStack()
         self.url = None
         self.reconnections = 0
         self._streams = streams
@@ -88,17 +101,29 @@ class Session:
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
-        try:
-            connection = await self._streams.open()
-        except StreamEndedError as error:
-            raise UnreachableError(str(error)) from error
+        async with AsyncExitStack() as staying:
+            await staying.enter_async_context(self._stay())
+            try:
+                connection = await self._streams.open()
+            except StreamEndedError as error:
+                raise UnreachableError(str(error)) from error
+            self._staying = staying.pop_all()
         self.url = connection.url
         self._task = asyncio.create_task(self._run(connection), name="order entry")
         return self
 
     async def __aexit__(self, kind: object, *_: object) -> None:
+        has_unanswered = kind is not None and bool(self._unanswered)
+        try:
+            await self._close(waits=kind is None)
+        finally:
+            if has_unanswered:
+                self._doubt()
+            await self._staying.aclose()
+
+    async def _close(self, *, waits: bool) -> None:
         assert self._task is not None
-        if kind is None:
+        if waits:
             await self.settled()
         self._task.cancel()
         await asyncio.wait((self._task,))
@@ -280,6 +305,7 @@ class Session:
     def _reported(self, command: _Command, report: Report) -> None:
         command.was_sent = False
         self._streams.http.clock.has_passed(report.get("timestamp", 0))
+        self._streams.nodes.heard(report.get("log_index") or 0)
         command.delivery.answered([0], [report])
         if command.future.done():
             return  # Canceled or timed out in this turn of the loop.

@@ -29,6 +29,8 @@ _CHUNKS_ON_THE_WAY = 64
 class TcpProxy:
     """Everything that `listen_port` accepts is carried to `target_port`, `delay_s` later. Both are on `host`."""
 
+    new_loop = staticmethod(asyncio.new_event_loop)
+
     def __init__(self, listen_port: int, target_port: int, *, host: str = "127.0.0.1", delay_s: float = 0.0) -> None:
         self.listen_port = listen_port
         self.target_port = target_port
@@ -36,7 +38,7 @@ class TcpProxy:
         self._host = host
         self._links: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
-        self._loop = asyncio.new_event_loop()
+        self._loop = self.new_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name=f"proxy to {target_port}", daemon=True)
 
     def __enter__(self) -> Self:
@@ -78,6 +80,10 @@ class TcpProxy:
         return len(self._links)
 
     # From here on everything runs on the proxy's own loop.
+
+    def next_delay_s(self) -> float:
+        """For the bytes that have just come. They never overtake earlier ones."""
+        return self.delay_s
 
     def _run(self, work: Coroutine[None, None, None]) -> None:
         asyncio.run_coroutine_threadsafe(work, self._loop).result(_DEADLINE_S)
@@ -173,4 +179,4 @@ class TcpProxy:
                     data = await reader.read(_CHUNK_SIZE_BYTES)
                 except OSError as error:
                     data = error
-                await on_the_way.put((self._loop.time() + self.delay_s, data))
+                await on_the_way.put((self._loop.time() + self.next_delay_s(), data))

@@ -18,7 +18,7 @@ from tests.support.prepared_processes import PreparedCluster
 from tests.support.tcp_proxy import TcpProxy
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
     from raftbook.cluster.config.cluster import Config, SecurityConfig
@@ -45,6 +45,7 @@ class SystemCluster(PreparedCluster):
         *,
         node_count: int = 3,
         proxied: bool = False,
+        new_proxy: Callable[..., TcpProxy] = TcpProxy,
         limits: LimitsConfig | None = None,
         node_limits: Mapping[str, LimitsConfig] | None = None,
         assets: Sequence[AddAsset] = (),
@@ -70,7 +71,7 @@ class SystemCluster(PreparedCluster):
         pairs = list(itertools.permutations(self.node_ids, 2)) if proxied else []
         own_ports = {address.port for node in self.config.nodes for address in (node.peer, node.api)}
         for pair, port in zip(pairs, free_ports(len(pairs), besides=own_ports), strict=True):
-            proxy = TcpProxy(listen_port=port, target_port=self.config.node(pair[1]).peer.port)
+            proxy = new_proxy(listen_port=port, target_port=self.config.node(pair[1]).peer.port)
             proxy.start()
             self._proxies[pair] = proxy
         if proxied:

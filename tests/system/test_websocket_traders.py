@@ -24,7 +24,7 @@ class Reader:
 
     def __init__(self, urls, account, channel, encoding):
         self.account, self.channel = account, channel
-        self.client = RaftbookClient(urls, encoding=encoding)
+        self.client = RaftbookClient(urls, encoding=encoding, prefer_leader=False)
         self.feeds = [self.client.feed(channel, "ACME"), self.client.own_orders(account)]
         self.book, self.orders = LocalBook("ACME"), OrdersFollower()
         self.messages = Level3Follower() if channel == "l3" else BookFollower()

@@ -98,7 +98,13 @@ def start(
     del output  # An instance's output is its log, on standard error.
     trusted = None if voters is None else read_note(voters, Voters.parse)
     with _exit_codes():
-        run(partial(open_client, access, timeout_s=TIMEOUT_S), access.api_key, listen, Path(data_dir), trusted)
+        run(
+            partial(open_client, access, timeout_s=TIMEOUT_S, prefer_leader=False),
+            access.api_key,
+            listen,
+            Path(data_dir),
+            trusted,
+        )
 
 
 @app.command()

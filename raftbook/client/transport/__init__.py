@@ -5,5 +5,6 @@ nodes.py                PURE: the URLs of the known nodes, and the one in use
 authentication.py       API keys: a bearer token, or a signature on each request; the cluster's time
 reasons.py              explains why a connection failed
 http.py                 requests to one node, and reads from any that answers
+leader.py               finds the leader among the user's URLs, and moves there
 stream_connection.py    one WebSocket to one node
 """

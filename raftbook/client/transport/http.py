@@ -13,7 +13,7 @@ from raftbook.client.transport.ids import random_id
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, NODE_HEADER
 
 if TYPE_CHECKING:
     import ssl
@@ -124,6 +124,22 @@ class HttpExchange:
         response = await self._send(url, self._http.build_request("GET", url + "/healthz", timeout=httpx.Timeout(3.0)))
         self.authenticator.heard(url, response.headers)
 
+    async def ask_ready(self, url: str) -> Answer:
+        """Sends GET /readyz without the key. Raises UnreachableError or ProblemError.
+
+        The URL may lead to another cluster, so the client takes neither its cluster nor its time from the answer.
+        """
+        if self.is_closed:
+            raise UnreachableError("this client is closed")
+        try:
+            response = await self._http.get(url + "/readyz", headers=self._logins.get(url), timeout=FAILOVER_TIMEOUT_S)
+        except httpx.HTTPError as error:
+            raise unreachable({url: reason_of(error)}) from error
+        answer = answer_of(url, response.status_code, response.headers, response.content)
+        if NODE_HEADER in answer.headers:
+            self.authenticator.heard(url, {NODE_HEADER: answer.headers[NODE_HEADER]})
+        return answer
+
     async def _authenticated(self, url: str, request: httpx.Request, target: str, body: bytes) -> httpx.Response:
         request.headers.update(await self.authenticator.headers(url, request.method, target, body, self.ask_who))
         return await self._send(url, request)
@@ -145,6 +161,10 @@ class HttpExchange:
     def cluster_id(self) -> str | None:
         """The id of the only cluster that this client talks to. None until a node has sent one."""
         return self._cluster.get(CLUSTER_ID_HEADER)
+
+    def is_own_cluster(self, headers: Mapping[str, str]) -> bool:
+        """Whether an answer is from the cluster that this client talks to."""
+        return bool(self._cluster) and all(headers.get(name) == value for name, value in self._cluster.items())
 
     def pin_cluster(self, headers: Mapping[str, str]) -> None:
         """Keeps the cluster's name and id from the headers of an answer, unless they are known already."""

@@ -1,4 +1,4 @@
-"""The nodes that a client knows, and the one it uses: it stays with a node until that fails. Pure.
+"""The nodes that a client knows, and the one it uses: it leaves a node that fails. Pure.
 
 Error messages must not show a secret that is part of a URL. So the login is removed from each valid URL and kept for
 requests alone. Messages about an invalid URL leave out what may be secret.

@@ -168,7 +168,9 @@ class StreamDoor(Door):
         cluster = self.cluster
         urls = [cluster.url(node_id), *(url for other, url in cluster.urls.items() if other != node_id)]
         ca_file = cluster.config.security.ca_file
-        self._client = RaftbookClient(urls, timeout_s=TIMEOUT_S, ca_file=ca_file, encoding=self._encoding)
+        self._client = RaftbookClient(
+            urls, timeout_s=TIMEOUT_S, ca_file=ca_file, encoding=self._encoding, prefer_leader=False
+        )
         self.session = await self._client.session().__aenter__()
         return self.session
 

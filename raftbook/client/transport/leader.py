@@ -1,0 +1,168 @@
+"""Moves a client to the leader, if the user gave the leader's URL. A follower only passes orders on, which takes time.
+
+The client asks the given URLs for GET /readyz, in the background. That opens the connection and tells the node's id, so
+the first request there needs no further round trip.
+
+It moves only while none of its commands can be under way. Otherwise a later command could overtake an earlier one.
+Open feeds stay with their nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftbook.client.transport.answers import Answer
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.nodes import Nodes, urls_of_members
+from raftbook.errors import RaftbookError
+from raftbook.security.signing import NODE_HEADER
+
+LOOK_EVERY_S: Final = 5.0
+"""How often a client that is in use checks who leads."""
+AVOID_S: Final = 30.0
+"""How long the client keeps away from a leader that has failed it."""
+LEAST_WAIT_S: Final = 0.02
+MOST_WAIT_S: Final = 0.1
+"""The first request waits for the leader's answer half as long as the first node took, within these limits."""
+MOST_ASKED: Final = 8
+"""Further URLs are not asked, so that connections are left for the user's requests."""
+
+
+class LeaderPreference:
+    """`urls` are those that the client may move to. With fewer than two, it asks nobody and never moves."""
+
+    def __init__(self, http: HttpExchange, nodes: Nodes, urls: Sequence[str] = ()) -> None:
+        self._http = http
+        self._nodes = nodes
+        self._urls = urls if len(urls) > 1 else ()
+        self._look: asyncio.Task[None] | None = None
+        self._has_result = asyncio.Event()
+        self._found: Answer | None = None
+        """The answer of the node that said that it leads."""
+        self._looked_at = self._wait_until = float("-inf")
+        self._may_leave = False
+        """A client does not leave a participant's instance."""
+        self._is_at_leader = False
+        self._moved_to: str | None = None
+        self._avoided_until: dict[str, float] = {}
+        self._senders = 0
+        self._doubts = self._settled_doubts = 0
+        self._seen_index = 0
+
+    async def close(self) -> None:
+        if self._look is not None and self._look.cancel():
+            await asyncio.wait((self._look,))
+
+    # ---------------------------------------------------------------- looking
+
+    def begin_contact(self) -> None:
+        """Call it before the client asks for the cluster's nodes. The other URLs are asked at the same time."""
+        self._found = None
+        self._begin_look(asks_current=False)
+
+    def heard_cluster(self, answer: Answer) -> None:
+        """Takes an answer to GET /v1/cluster."""
+        self._may_leave = bool(urls_of_members(answer))
+        self._is_at_leader = _is_from_leader(answer)
+        if not self._nodes.are_known:
+            now = asyncio.get_running_loop().time()
+            self._wait_until = now + min(max((now - self._looked_at) / 2, LEAST_WAIT_S), MOST_WAIT_S)
+
+    def _begin_look(self, *, asks_current: bool) -> None:
+        if self._urls and (self._look is None or self._look.done()):
+            self._looked_at = asyncio.get_running_loop().time()
+            self._found = None
+            self._has_result.clear()
+            self._look = asyncio.create_task(self._find(asks_current=asks_current), name="look for the leader")
+
+    async def _find(self, *, asks_current: bool) -> None:
+        current = self._nodes.current
+        if asks_current:
+            await self._ask(current)
+            self._is_at_leader = self._found is not None
+        if self._found is None:
+            async with asyncio.TaskGroup() as asking:
+                for url in [url for url in self._urls if url != current][:MOST_ASKED]:
+                    asking.create_task(self._ask(url))
+        self._has_result.set()
+
+    async def _ask(self, url: str) -> None:
+        with contextlib.suppress(RaftbookError):
+            answer = await self._http.ask_ready(url)
+            if _is_from_leader(answer):
+                self._found = answer
+                self._has_result.set()
+
+    # ---------------------------------------------------------------- moving
+
+    async def follow(self) -> None:
+        """Moves to the leader, if one was found and it is safe to move. Call it before a request."""
+        if not self._urls:
+            return
+        clock = asyncio.get_running_loop().time
+        if self._may_move and not self._is_at_leader and clock() < self._wait_until:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(self._wait_until):
+                    await self._has_result.wait()
+        if self._moved_to not in (None, self._nodes.current):
+            self._avoided_until[self._moved_to] = clock() + AVOID_S
+            self._moved_to, self._seen_index = None, 0
+        if not self._may_move:
+            return
+        found, self._found = self._found, None
+        if (
+            found is not None
+            and not self._is_at_leader
+            and self._http.is_own_cluster(found.headers)
+            and clock() > self._avoided_until.get(found.url, float("-inf"))
+        ):
+            self._nodes.stay_with(found.url)
+            self._moved_to, self._seen_index, self._is_at_leader = found.url, self._nodes.log_index, True
+        if clock() > self._looked_at + LOOK_EVERY_S:
+            self._begin_look(asks_current=True)
+
+    @property
+    def _may_move(self) -> bool:
+        is_quiet = self._senders == 0 and self._doubts == self._settled_doubts
+        return is_quiet and self._may_leave and self._nodes.are_known
+
+    @contextlib.contextmanager
+    def sending(self) -> Iterator[None]:
+        """Keeps the client at its node during the block, and afterwards if an exception leaves a command in doubt.
+
+        A node executes its commands in order. So a block that ends well settles all doubts from before its start.
+        """
+        earlier_doubts = self._doubts
+        self._senders += 1
+        try:
+            yield
+        except BaseException:
+            self.doubt()
+            raise
+        finally:
+            self._senders -= 1
+        self._settled_doubts = max(self._settled_doubts, earlier_doubts)
+
+    def doubt(self) -> None:
+        """Notes that a command may still wait at the current node."""
+        self._doubts += 1
+
+    # ---------------------------------------------------------------- reading your own writes
+
+    @property
+    def at_least(self) -> int | None:
+        """The log index that the client had seen when it moved, until a read has shown that the new node has it."""
+        return self._seen_index or None
+
+    def has_read(self, log_index: int) -> None:
+        if log_index >= self._seen_index:
+            self._seen_index = 0
+
+
+def _is_from_leader(answer: Answer) -> bool:
+    """For an answer with a `leader`. The header has the node's id, a dot, and the number of its start."""
+    node_id = answer.headers.get(NODE_HEADER, "").rpartition(".")[0]
+    return isinstance(answer.document, dict) and answer.document.get("leader") == node_id

@@ -1,0 +1,18 @@
+"""`make distance` works, and its links are as slow as it says."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.system.distance import Network, measure
+
+pytestmark = pytest.mark.system
+
+
+async def test_no_order_is_faster_than_the_network(tmp_path):
+    network = Network(round_trip_s=0.04, jitter=0.25, loss=0.01)
+
+    figures = await measure(tmp_path, network, seconds=0.25, failovers=1)
+
+    assert min(figures.at_leader_s + figures.at_follower_s + figures.failovers_s) >= 0.03
+    assert figures.row(network).startswith("| 40 ms, 25 % jitter, 1 % loss | ")
