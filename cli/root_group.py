@@ -218,7 +218,7 @@ class RootGroup(Group):
             result = super().invoke(ctx)
             sys.stdout.flush()
         except RaftbookError as error:
-            tell(sentence_of(error))
+            tell(sentence_of(error), "error")
             is_usage = isinstance(error, WrongUsageError | InvalidCommandError)
             unknown = isinstance(error, OutcomeUnknownError)
             code = ExitCode.WRONG_USAGE if is_usage else ExitCode.OUTCOME_UNKNOWN if unknown else ExitCode.FAILED
@@ -282,5 +282,5 @@ def _tell_usage_error(error: typer.TyperException) -> int:
         print(message, file=sys.stderr, end="\n" if message else "")
         return error.exit_code
     command = context.command_path if context is not None else "raftbook"
-    tell(f"{message[0].lower()}{message[1:]} (see '{command} --help')")
+    tell(f"{message[0].lower()}{message[1:]} (see '{command} --help')", "error")
     return error.exit_code

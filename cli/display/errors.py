@@ -5,6 +5,7 @@ Commands raise their errors. The root of all commands (root_group.py) prints the
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import sys
@@ -13,6 +14,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
+from raftbook.basics.journal import is_journal, with_priority
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 
 BROKEN_PIPE_EXIT_CODE: Final = 141
@@ -71,13 +73,14 @@ _NEXT_COMMANDS: Final[Mapping[str, str]] = {
 """Code of a problem -> the command that helps, if the problem's message names none."""
 
 
-def tell(sentence: str) -> None:
-    """Writes one line to standard error, without the secrets that a URL in it may carry."""
+def tell(sentence: str, level: str = "info") -> None:
+    """Writes one line to standard error, without the secrets that a URL in it may carry. `level` is for the journal."""
     from raftbook.security.redaction import redacted
 
     # Escape control characters. They may come from a file that the message quotes.
     shown = "".join(one if one.isprintable() or one == "\n" else repr(one)[1:-1] for one in redacted(sentence))
-    print(f"raftbook: {shown}", file=sys.stderr, flush=True)
+    line = f"raftbook: {shown}"
+    print(with_priority(line, level) if is_journal(sys.stderr, os.environ) else line, file=sys.stderr, flush=True)
 
 
 def tell_warning(document: Mapping[str, object], line: int | None = None) -> None:

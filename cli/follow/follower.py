@@ -67,7 +67,7 @@ class Follower:
                 if self._committed_index is None or is_hopeless or not _may_pass(error):
                     raise
                 if told != (told := str(error)):
-                    tell(f"{told}; trying again")
+                    tell(f"{told}; trying again", "warning")
             await asyncio.sleep(RETRY_S)
 
     async def _follow(self) -> Position:
@@ -92,7 +92,8 @@ class Follower:
                 continue
             if GAPS in rows:
                 self._balances.clear()
-                tell(f"warning: the copy lacks the log indexes {position.log_index:,} to {after.log_index - 1:,}")
+                lacking = f"{position.log_index:,} to {after.log_index - 1:,}"
+                tell(f"warning: the copy lacks the log indexes {lacking}", "warning")
             if self._failing_since is not None:
                 tell("the cluster and the database answer again")
             position, self._failing_since = after, None
@@ -111,6 +112,11 @@ class Follower:
         """Checks that the copy and the cluster belong together. Makes the tables at the first start."""
         position = self._database.position()
         answer = await self._ask_first()
+        if not _origin_of(answer)[1]:
+            raise WrongHistoryError(
+                "this key is for no account, so the copy would stay empty; create a key for all accounts with "
+                "`raftbook account create follower --role read --accounts '*'`"
+            )
         if position is None:
             first = Position(VERSION, *_origin_of(answer))
             if _resumes_at(answer):
@@ -213,7 +219,7 @@ def _origin_of(answer: Answer) -> tuple[str, str]:
 
 
 def _named(accounts: str) -> str:
-    return "all accounts" if accounts == "*" else f"the accounts {accounts}"
+    return {"*": "all accounts", "": "no account"}.get(accounts, f"the accounts {accounts}")
 
 
 def _resumes_at(answer: Answer) -> int:

@@ -46,7 +46,9 @@ class Lag:
             self._was_behind = True
             if self._tells_progress and now - self._told_at >= _TELL_S:
                 self._told_at = now
-                tell(f"the copy is {behind_s:,.0f} s behind, at log index {log_index:,} of {cluster_index:,}")
+                tell(
+                    f"the copy is {behind_s:,.0f} s behind, at log index {log_index:,} of {cluster_index:,}", "warning"
+                )
         elif self._was_behind and log_index >= cluster_index:
             self._was_behind = False
             if self._tells_end:

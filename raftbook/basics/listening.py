@@ -28,18 +28,29 @@ class ListenAddress(NamedTuple):
     """Key and node, as in `peer_address of node n1`, or the option."""
     process: str
     """Which process it is of."""
+    host_setting: str | None = None
+    """The key or option that can give another host to listen on."""
+    listen_host: str | None = None
+    """Its value, which replaces `host`."""
 
     @classmethod
-    def for_peers(cls, node_id: str, address: tuple[str, int]) -> ListenAddress:
-        return cls(*address, "peers", f"peer_address of node {node_id}", f"node {node_id}")
+    def for_peers(cls, node_id: str, address: tuple[str, int], listen_host: str | None = None) -> ListenAddress:
+        return cls._of_node(node_id, address, "peers", "peer_address", listen_host)
 
     @classmethod
-    def for_clients(cls, node_id: str, address: tuple[str, int]) -> ListenAddress:
-        return cls(*address, "clients", f"api_address of node {node_id}", f"node {node_id}")
+    def for_clients(cls, node_id: str, address: tuple[str, int], listen_host: str | None = None) -> ListenAddress:
+        return cls._of_node(node_id, address, "clients", "api_address", listen_host)
 
     @classmethod
-    def for_fix(cls, node_id: str, address: tuple[str, int]) -> ListenAddress:
-        return cls(*address, "FIX clients", f"fix_address of node {node_id}", f"node {node_id}")
+    def for_fix(cls, node_id: str, address: tuple[str, int], listen_host: str | None = None) -> ListenAddress:
+        return cls._of_node(node_id, address, "FIX clients", "fix_address", listen_host)
+
+    @classmethod
+    def _of_node(
+        cls, node_id: str, address: tuple[str, int], callers: str, key: str, listen_host: str | None
+    ) -> ListenAddress:
+        node = f"node {node_id}"
+        return cls(*address, callers, f"{key} of {node}", node, f"listen_host of {node}", listen_host)
 
     @classmethod
     def for_gateway(cls, address: tuple[str, int]) -> ListenAddress:
@@ -54,11 +65,12 @@ class ListenAddress(NamedTuple):
 
         Raises AddressInUseError where another process listens, ConfigError where the address is not this machine's.
         """
-        listener = socket.socket(socket.AF_INET6 if ":" in self.host else socket.AF_INET, socket.SOCK_STREAM)
+        host = self.listen_host or self.host
+        listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)
         try:
             # The old connections of a process that has ended do not hold a port, one that listens does.
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind((self.host, self.port))
+            listener.bind((host, self.port))
         except OSError as error:
             listener.close()
             raise self.failure(error) from error
@@ -67,14 +79,18 @@ class ListenAddress(NamedTuple):
 
     def failure(self, error: OSError) -> RaftbookError:
         """What to tell the operator when binding or listening failed."""
-        place = f"cannot listen for {self.callers} on {self.host}:{self.port}"
+        place = f"cannot listen for {self.callers} on {self.listen_host or self.host}:{self.port}"
         if error.errno == errno.EADDRINUSE:
             return AddressInUseError(
                 f"{place}: another process uses this port. Stop that process (is {self.process} already "
                 f"running?), or change {self.configured_as}"
             )
         reason = error.strerror or str(error)
-        return ConfigError(f"{place}: {reason}. Set {self.configured_as} to an address of this machine")
+        setting = self.configured_as if self.listen_host is None else self.host_setting
+        remedy = f"Set {setting} to an address of this machine"
+        if self.listen_host is None and self.host_setting is not None:
+            remedy += f". If others reach it through NAT, set {self.host_setting} to such an address instead"
+        return ConfigError(f"{place}: {reason}. {remedy}")
 
 
 _log = get_logger()

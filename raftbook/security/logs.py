@@ -16,6 +16,7 @@ from typing import Final, TextIO
 import structlog
 from structlog.typing import Processor
 
+from raftbook.basics.journal import is_journal, with_priority
 from raftbook.errors import ConfigError
 from raftbook.security.redaction import redacted
 
@@ -33,6 +34,11 @@ class _Formatter(structlog.stdlib.ProcessorFormatter):
 
     def format(self, record: logging.LogRecord) -> str:
         return redacted(super().format(record))
+
+
+class _JournalHandler(logging.StreamHandler[TextIO]):
+    def format(self, record: logging.LogRecord) -> str:
+        return with_priority(super().format(record), record.levelname.lower())
 
 
 def traceback_of(error: BaseException) -> str:
@@ -69,7 +75,7 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
         rendering: list[Processor] = [structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)]
     else:
         rendering = [_traceback_without_values, structlog.processors.JSONRenderer()]
-    handler = logging.StreamHandler(stream)
+    handler = _JournalHandler(stream) if is_journal(stream, environ) else logging.StreamHandler(stream)
     handler.setFormatter(
         _Formatter(
             foreign_pre_chain=[*every_line, structlog.stdlib.ExtraAdder()],

@@ -29,7 +29,7 @@ from tests.cli.served_node import served_node
 from tests.support.api_keys import creation_of
 from tests.support.contracts import CONTRACTS, trade
 from tests.support.database_copy import assert_equals_exports
-from tests.support.keyed_venue import ADMIN, ALICES_READER
+from tests.support.keyed_venue import ADMIN, ALICES_READER, READER
 from tests.support.money import MONEY
 
 SELL = {"op": "new", "symbol": "SPOT", "account": "bob", "side": "sell", "quantity": "1"}
@@ -164,6 +164,14 @@ def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
     with served_node(*PAST) as url:
         assert follow(url, file).exit_code == 0
         assert compared(url, file)["trades"] == 7
+
+
+def test_a_key_for_no_account_is_refused_before_a_table_is_made(file):
+    with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(READER))) as url:
+        refused = follow(url, file, "--api-key", format_key(READER))
+        assert refused.exit_code == 1
+        assert "this key is for no account" in refused.stderr
+        assert follow(url, file, "--api-key", format_key(ADMIN)).exit_code == 0
 
 
 def test_a_key_for_some_accounts_copies_only_these(file):

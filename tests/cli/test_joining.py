@@ -99,6 +99,32 @@ async def test_it_gets_an_id_addresses_and_the_configuration_of_the_cluster(tmp_
     assert (record.peer_address, record.api_address, record.is_voter) == (own.peer_address, own.api_address, False)
 
 
+async def test_its_configuration_and_certificates_can_be_apart_from_its_data(tmp_path):
+    service = make_service(tmp_path / "authority")
+    file = tmp_path / "etc" / "raftbook.toml"
+    wish = Wish(tmp_path / "var", config_file=file)
+    async with client_of(service) as client:
+        assert await join_cluster(client, wish) == ("n4", file)
+    config = load_config(file, {})
+    assert config.node_folder("n4") == tmp_path / "var" / "n4"
+    assert list((tmp_path / "var").iterdir()) == []
+    check_node_files(config.security.tls_files("n4"), "n4", ["127.0.0.1"], now=datetime.now(UTC))
+    assert "exists already; start its node, or move the file away" in await refusal(service, wish)
+    assert "give another --write-config" in await refusal(service, wish._replace(config_file=file / "below"))
+
+
+async def test_it_can_listen_on_another_host_than_it_announces(tmp_path):
+    service = make_service()
+    peer, api = (f"127.0.0.2:{port}" for port in free_ports(2))
+    wish = Wish(tmp_path, peer_address=peer, api_address=api, listen_host="127.0.0.1")
+    assert "needs --peer-address and --api-address" in await refusal(service, wish._replace(api_address=None))
+    assert "needs TLS and keys" in await refusal(service, wish._replace(listen_host="192.0.2.1"))
+    async with client_of(service) as client:
+        node = await join_cluster(client, wish)
+    assert load_config(node.config_file, {}).node("n4").listen_host == "127.0.0.1"
+    assert service.state.exchange.nodes["n4"].peer_address == peer
+
+
 async def test_it_accepts_fix_clients_only_with_an_address_for_them(tmp_path):
     (port,) = free_ports(1)
     async with client_of(make_service()) as client:

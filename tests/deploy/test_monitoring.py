@@ -147,13 +147,21 @@ def test_compose_builds_its_image_once_and_never_pulls_it():
     assert sum("build" in service for service in own) == 1
 
 
-def test_the_unit_and_its_drop_in_give_the_node_each_credential():
-    unit = (DEPLOY / "raftbook@.service").read_text() + (DEPLOY / "hmac.conf").read_text()
-    unit = unit.replace("%d", "/credentials").replace("%i", "n1")
+def test_a_node_reads_each_of_its_secrets_from_the_copies_that_the_unit_makes(tmp_path):
+    unit = (DEPLOY / "raftbook@.service").read_text().replace("%d", str(tmp_path))
+    (name,) = re.findall(r"^LoadCredential=(.*):/etc/raftbook/certs$", unit, re.MULTILINE)
+    copies = [tmp_path / f"{name}_{file}" for file in ("ca.pem", "n1.pem", "n1.key", "ca.key", "hmac.key")]
+    for copy in copies:
+        copy.touch()
+    secrets = '[security]\nca_key_file = "certs/ca.key"\nhmac_master_file = "/etc/raftbook/certs/hmac.key"'
+    config = tmp_path / "raftbook.toml"
+    config.write_text((DEPLOY / "raftbook.toml").read_text().replace("[security]", secrets))
     environment = dict(re.findall(r"^Environment=(\w+)=(.*)$", unit, re.MULTILINE))
-    security = load_config(DEPLOY / "raftbook.toml", environment).security
-    credentials = {f"/credentials/{name}" for name in re.findall(r"^LoadCredential=(.*):", unit, re.MULTILINE)}
-    assert {*map(str, security.tls_files("n1")), security.hmac_master_file} == credentials
+    environment["CREDENTIALS_DIRECTORY"] = str(tmp_path)
+    security = load_config(config, environment).security
+    assert [*security.tls_files("n1"), Path(security.ca_key_file), Path(security.hmac_master_file)] == copies
+    copies[-1].unlink()
+    assert load_config(config, environment).security.hmac_master_file == "/etc/raftbook/certs/hmac.key"
 
 
 def test_containers_come_back_after_a_reboot_of_their_host():
@@ -166,9 +174,6 @@ def test_containers_come_back_after_a_reboot_of_their_host():
 def test_systemd_has_no_objection_to_the_unit(tmp_path):
     unit = (DEPLOY / "raftbook@.service").read_text()
     (tmp_path / "raftbook@.service").write_text(unit.replace("/opt/raftbook/bin/raftbook", "/bin/true"))
-
-    (tmp_path / "raftbook@.service.d").mkdir()
-    shutil.copy(DEPLOY / "hmac.conf", tmp_path / "raftbook@.service.d")
 
     def verified() -> str:
         command = ["systemd-analyze", "verify", "--man=no", str(tmp_path / "raftbook@n1.service")]

@@ -42,6 +42,18 @@ def lines(stream: io.StringIO) -> list[dict[str, object]]:
     return [json.loads(line) for line in stream.getvalue().splitlines()]
 
 
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_only_the_journal_gets_the_priority_of_each_line(tmp_path, is_journal):
+    with (tmp_path / "log").open("w") as stream:
+        status = (tmp_path / "log" if is_journal else tmp_path).stat()
+        configure_logs("n1", {"JOURNAL_STREAM": f"{status.st_dev}:{status.st_ino}"}, stream)
+        log = structlog.get_logger()
+        for write in (log.info, log.warning, log.critical):
+            write("something")
+    prefixes = [line.partition("{")[0] for line in (tmp_path / "log").read_text().splitlines()]
+    assert prefixes == (["<6>", "<4>", "<2>"] if is_journal else ["", "", ""])
+
+
 def test_a_line_has_time_level_node_and_its_values():
     stream = io.StringIO()
     configure_logs("n1", {}, stream)

@@ -172,6 +172,11 @@ class MemoryNode(NodeService):
             with capture_logs():
                 self._found_cluster(is_upgraded=is_upgraded)
 
+    @classmethod
+    def without_log(cls, config: Config) -> MemoryNode:
+        """A node whose cluster has not formed."""
+        return cls(config, _cluster=_Cluster())
+
     def _found_cluster(self, *, is_upgraded: bool) -> None:
         cluster, raft = self.cluster_nodes, self.config.raft
         for founder in self.config.founders:

@@ -265,3 +265,30 @@ def test_a_data_dir_that_is_a_file(used_node):
     sentence = refused_start(used_node.folder, *start_options(used_node))
     assert "data" in sentence
     assert "choose a data_dir that is a folder" in sentence
+
+
+def test_a_folder_that_cannot_be_looked_into(used_node):
+    (used_node.data / "reserve").unlink(missing_ok=True)
+    (used_node.data / "reserve").symlink_to("reserve")
+    process = raftbook("node", "start", *start_options(used_node), folder=used_node.folder)
+    assert process.returncode == 1
+    assert process.stderr.startswith("raftbook: cannot read data/n1/reserve: ")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, who alone can give files away")
+def test_root_leaves_no_files_that_the_user_of_the_node_cannot_open(used_node, tmp_path):
+    data_dir, user = used_node.data.parent, 62268
+    assert raftbook("backup", "monday", *start_options(used_node), folder=used_node.folder).returncode == 0
+    shutil.rmtree(used_node.data)
+    os.chown(data_dir, user, user)
+    restored = raftbook("restore", "monday", "--same-cluster", *start_options(used_node), folder=used_node.folder)
+    assert restored.returncode == 0, restored.stderr
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in data_dir.rglob("*")} == {(user, user)}
+
+    secret = tmp_path / "secret"
+    secret.touch()
+    (used_node.data / "soft").symlink_to(secret)
+    (used_node.data / "folder").symlink_to(tmp_path)
+    (used_node.data / "hard").hardlink_to(secret)
+    raftbook("node", "recover", *start_options(used_node), folder=used_node.folder)
+    assert secret.stat().st_uid == tmp_path.stat().st_uid == 0

@@ -123,6 +123,7 @@ def restore(
     """
     from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.config.cluster_file import load_config
+    from raftbook.cluster.maintenance.ownership import keeping_owner
     from raftbook.cluster.maintenance.restore import Backup, restore_same_cluster
     from raftbook.serving.process.node import require_assertions
 
@@ -146,7 +147,8 @@ def restore(
             restored, data_dir = _restore_for_practice(source, loaded, Path(config)), None
         else:
             assert loaded is not None
-            restored = restore_same_cluster(source, loaded, node_id, data_dir)
+            with keeping_owner(loaded.node_folder(node_id, data_dir)):
+                restored = restore_same_cluster(source, loaded, node_id, data_dir)
     assert config is not None
     found = {
         "node": node_id,

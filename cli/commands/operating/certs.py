@@ -100,7 +100,11 @@ def renew(
     kept = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [kept.renew(name, hosts=hosts or None, now=now, days=days) for name in names]
-    _tell(written, output, "next: copy each certificate to its machine, and send SIGHUP to the node")
+    _tell(
+        written,
+        output,
+        "next: copy each certificate to its machine, and send SIGHUP to the node; under systemd, restart it",
+    )
 
 
 @app.command()

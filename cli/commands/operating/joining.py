@@ -21,10 +21,12 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from cli.display.errors import start_command
+from cli.display.errors import start_command, tell
 from raftbook.basics.listening import ListenAddress
+from raftbook.cluster.config.checks import check_listen_host
 from raftbook.cluster.config.cluster import Config, NodeConfig, is_loopback, parse_address
 from raftbook.cluster.config.cluster_file import dumps, load_config, parse_config
+from raftbook.cluster.config.own_names import check_own_names
 from raftbook.errors import (
     AddressInUseError,
     CertificateError,
@@ -64,6 +66,9 @@ class Wish(NamedTuple):
     invitation: str | None = None
     fix_address: str | None = None
     """None: the node accepts no FIX clients."""
+    listen_host: str | None = None
+    config_file: Path | None = None
+    """None: in `folder`. The certificates are beside it."""
 
 
 class RefusedError(RaftbookError):
@@ -102,15 +107,19 @@ async def join_cluster(client: RaftbookClient, wish: Wish) -> Prepared:
     old = next((node for node in cluster["nodes"] if node["id"] == node_id), None)
     if old is not None and old["reachable"]:
         raise RefusedError(f"{node_id} is running, at {old['peer_address']}; leave out --id to get a free one")
-    config_file = wish.folder / f"{node_id}.toml"
+    config_file = wish.config_file or wish.folder / f"{node_id}.toml"
     shared = parse_config(invitation["configuration"], file=f"the configuration from {inviter.url}", environ={})
+    if wish.config_file is not None:
+        _check_new_file(wish.config_file)
     _check_folder(wish.folder, config_file, node_id, shared)
     taken = {node[key] for node in cluster["nodes"] if node is not old for key in ("peer_address", "api_address")}
     config = _own_config(wish, node_id, shared, old, taken)
     text = dumps(config)
     parse_config(text, file=f"the configuration of {node_id}", environ={})  # Checks the addresses.
+    if warning := check_own_names(config, node_id, "--listen-host 0.0.0.0"):
+        tell(f"warning: {warning}")
     own = config.node(node_id)
-    files = _Certificates(wish.folder / "certs", own, invitation) if config.security.has_tls else None
+    files = _Certificates(config_file.parent / "certs", own, invitation) if config.security.has_tls else None
     command = {"op": "add_node", "node_id": node_id, "peer_address": own.peer_address, "api_address": own.api_address}
     if wish.invitation is not None:
         command["invitation"] = wish.invitation
@@ -171,6 +180,17 @@ async def _invitation(client: RaftbookClient) -> tuple[RaftbookClient, Mapping[s
     if not found:
         raise UnreachableError(f"no node answers any more at {', '.join(client.urls)}; try again")
     return found[0]
+
+
+def _check_new_file(file: Path) -> None:
+    """Creates the folder of the file, and tries to write there."""
+    try:
+        if file.exists():
+            raise DataFolderError(f"{file} exists already; start its node, or move the file away")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        NamedTemporaryFile(dir=file.parent).close()
+    except OSError as error:
+        raise DataFolderError(f"{file} cannot be written ({error.strerror}); give another --write-config") from error
 
 
 def _check_folder(folder: Path, config_file: Path, node_id: str, shared: Config) -> None:
@@ -237,6 +257,17 @@ def _own_config(
 ) -> Config:
     """`old` is what the cluster knows of a node that comes back. It keeps its addresses if they are this machine's."""
     host = _own_host(shared)
+    if wish.listen_host is not None:
+        if wish.peer_address is None or wish.api_address is None:
+            raise RefusedError("--listen-host needs --peer-address and --api-address, at which others reach the node")
+        wished = NodeConfig(
+            id=node_id,
+            peer_address=wish.peer_address,
+            api_address=wish.api_address,
+            fix_address=wish.fix_address,
+            listen_host=wish.listen_host,
+        )
+        check_listen_host(wished, shared.security, "--listen-host")
     number = re.search(r"[0-9]{1,3}\Z", node_id)
     offset = int(number[0]) - 1 if number and is_loopback(host) else 0
 
@@ -244,7 +275,8 @@ def _own_config(
         if given in taken:
             raise RefusedError(f"{given} is an address of another node; give another {option}")
         callers = "peers" if option == "--peer-address" else "clients"
-        ListenAddress(*parse_address(given), callers, option, f"node {node_id}").bind().close()
+        address = parse_address(given)
+        ListenAddress(*address, callers, option, f"node {node_id}", "--listen-host", wish.listen_host).bind().close()
         return given
 
     def choose(key: str, given: str | None, first_port: int) -> str:
@@ -268,6 +300,7 @@ def _own_config(
         peer_address=choose("peer_address", wish.peer_address, FIRST_PEER_PORT),
         api_address=choose("api_address", wish.api_address, FIRST_API_PORT),
         fix_address=None if wish.fix_address is None else checked("--fix-address", wish.fix_address),
+        listen_host=wish.listen_host,
         joins=not votes,
     )
     return msgspec.structs.replace(

@@ -106,8 +106,14 @@ def join(
     fix_address: str | None = options.text(
         "--fix-address", "HOST:PORT", "Where FIX clients reach it. Default: it accepts none."
     ),
+    listen_host: str | None = options.text(
+        "--listen-host", "IP", "Where it listens, if the machine does not have these addresses, as behind NAT."
+    ),
     data_dir: Path = options.text(
         "--data-dir", "DIR", "The folder for its data, configuration and certificates.", default=Path("data")
+    ),
+    write_config: Path | None = options.text(
+        "--write-config", "FILE", "Write its configuration there, and its certificates beside it. Do not run the node."
     ),
     yes: Yes = False,
     credentials: Annotated[dict[str, Any], options.Group(dict, options.group_of(Access).options[1:])],
@@ -127,30 +133,37 @@ def join(
     with first_contact(Access(url, **credentials)) as (access, invitation):
         if node_id is not None and invitation is None:  # A token cannot take the place of a node.
             ask_first(partial(consequences.of_joining_as, node_id), access, yes=yes)
-        wish = Wish(data_dir, node_id, peer_address, api_address, invitation, fix_address)
+        wish = Wish(data_dir, node_id, peer_address, api_address, invitation, fix_address, listen_host, write_config)
         node = talk(access, lambda client: join_cluster(client, wish))
     config = _loaded(node.config_file)
+    url, again = config.url(node.node_id), start_command(node.config_file, node.node_id)
+
+    def announce(state: str, how_to_start: str, cluster_id: str | None) -> None:
+        promote = f"raftbook cluster promote {node.node_id} --url {url}"
+        told = (
+            f"{node.node_id} belongs to cluster {config.cluster.name}. {state}\n"
+            f"{NODE_IS_TRUSTED}\n{how_to_start}:\n  {again}"
+        )
+        if config.node(node.node_id).joins:
+            where = ", where you have an admin key" if config.security.require_keys else ""
+            told += f"\nGive it a vote{where}:\n  {promote}"
+        if cluster_id is not None:
+            told += (
+                "\nAdd this to [cluster] in the configuration of the founders, so that none founds another cluster "
+                f'after it has lost its disk:\n  id = "{cluster_id}"'
+            )
+        found = {"node": node.node_id, "url": url, "cluster_id": cluster_id, "next": again, "promote": promote}
+        print_result(found, output, lambda _: told)
+
+    if write_config is not None:
+        announce("It does not run yet.", "Start it, or let a supervisor do that", config.cluster.id)
+        return
     way_in = _way_back(node.node_id, voters=1, timeout_s=float("inf"))
 
     def has_joined(service: NodeService) -> bool:
         if not way_in.watch(service, time.monotonic()):
             return False
-        url, again = config.url(node.node_id), start_command(node.config_file, node.node_id)
-        promote = f"raftbook cluster promote {node.node_id} --url {url}"
-        told = (
-            f"{node.node_id} belongs to cluster {config.cluster.name}. Open {url}/, or press Ctrl-C to stop it.\n"
-            f"{NODE_IS_TRUSTED}\nStart it again:\n  {again}"
-        )
-        if config.node(node.node_id).joins:
-            where = ", where you have an admin key" if config.security.require_keys else ""
-            told += f"\nGive it a vote{where}:\n  {promote}"
-        if service.cluster_id is not None:
-            told += (
-                "\nAdd this to [cluster] in the configuration of the founders, so that none founds another cluster "
-                f'after it has lost its disk:\n  id = "{service.cluster_id}"'
-            )
-        found = {"node": node.node_id, "url": url, "cluster_id": service.cluster_id, "next": again, "promote": promote}
-        print_result(found, output, lambda _: told)
+        announce(f"Open {url}/, or press Ctrl-C to stop it.", "Start it again", service.cluster_id)
         return True
 
     raise typer.Exit(run(config, node.node_id, None, until=has_joined, stays=True))
@@ -174,12 +187,14 @@ def rebuild(
     Nothing is deleted. The node runs inside this command until it has caught up, then stops. Without a majority of its
     peers it stops as well, and is rebuilt when you start it while they run.
     """
+    from raftbook.cluster.maintenance.ownership import keeping_owner
     from raftbook.cluster.maintenance.repair import count_voters, set_aside
     from raftbook.serving.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)
-    aside = set_aside(loaded, node_id, data_dir)
+    with keeping_owner(loaded.node_folder(node_id, data_dir)):
+        aside = set_aside(loaded, node_id, data_dir)
     again = start_command(config, node_id, data_dir)
     tell(f"{node_id}: moved its files to {aside}")
     rejoined_at = _rejoin(loaded, node_id, data_dir, count_voters(loaded, aside), timeout_s) if rejoin else None
@@ -226,12 +241,14 @@ def recover(
     The command is refused while a majority answers. Without --accept-loss, nothing is changed, and you see up to where
     the node has the log.
     """
+    from raftbook.cluster.maintenance.ownership import keeping_owner
     from raftbook.cluster.maintenance.repair import vote_alone
     from raftbook.serving.process.node import require_assertions
 
     require_assertions()
     loaded = _loaded(config)
-    last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
+    with keeping_owner(loaded.node_folder(node_id, data_dir)):
+        last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
     if not accept_loss:
         raise WrongUsageError(
             f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and "

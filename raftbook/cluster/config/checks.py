@@ -139,6 +139,38 @@ def check_nodes(nodes: Sequence[tuple[NodeConfig, Table]], security: SecurityCon
             if address in taken:
                 raise ConfigError(f"{table.where(key)}: {text} is also the {taken[address]}; give each its own port")
             taken[address] = f"{key} of node {node.id}"
+        if node.listen_host is not None:
+            check_listen_host(node, security, table.where("listen_host"))
+
+
+def check_listen_host(node: NodeConfig, security: SecurityConfig, where: str) -> None:
+    host = node.listen_host or ""
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        ip = None
+    if ip is None or ip.is_multicast or "%" in host:
+        raise ConfigError(
+            f"{where}: {shortened(host)} is not an IP address of a machine; write one without a port, such as "
+            '"10.0.0.1", or "0.0.0.0" for all addresses'
+        )
+    if not ip.is_loopback:
+        _check_protected(host, security, where, "127.0.0.1")
+    ports = [parse_address(text).port for text in (node.peer_address, node.api_address, node.fix_address) if text]
+    if len(set(ports)) < len(ports):
+        raise ConfigError(f"{where}: two addresses of node {node.id} have the same port; give each its own port")
+
+
+def _check_protected(host: str, security: SecurityConfig, where: str, on_loopback: str) -> None:
+    """For a host that other machines can reach."""
+    if not (security.has_tls and security.require_keys):
+        files = "ca_file, certificate_file and key_file (created by `raftbook certs init` and `raftbook certs node ID`)"
+        conditions = ((files, security.has_tls), ("require_keys = true", security.require_keys))
+        lacking = " and ".join(words for words, is_met in conditions if not is_met)
+        raise ConfigError(
+            f"{where}: {shortened(host)} is not a loopback address; to listen on a network, a node "
+            f'needs TLS and keys: add {lacking} to [security], or write "{on_loopback}"'
+        )
 
 
 def _checked_address(text: str, security: SecurityConfig, where: str) -> Address:
@@ -155,18 +187,11 @@ def _checked_address(text: str, security: SecurityConfig, where: str) -> Address
         ip = None
     if ip is not None and ip.is_loopback:
         return Address(str(ip), address.port)
-    if not (security.has_tls and security.require_keys):
-        files = "ca_file, certificate_file and key_file (created by `raftbook certs init` and `raftbook certs node ID`)"
-        conditions = ((files, security.has_tls), ("require_keys = true", security.require_keys))
-        lacking = " and ".join(words for words, is_met in conditions if not is_met)
-        raise ConfigError(
-            f"{where}: {shortened(address.host)} is not a loopback address; to listen on a network, a node "
-            f'needs TLS and keys: add {lacking} to [security], or write "127.0.0.1:{address.port}"'
-        )
+    _check_protected(address.host, security, where, f"127.0.0.1:{address.port}")
     if ip is not None and (ip.is_unspecified or ip.is_multicast):
         raise ConfigError(
             f"{where}: {address.host} is not the address of one machine, so nobody can connect to it; write "
-            "the address or host name at which the others reach this machine"
+            "the address or host name at which the others reach this machine, and this one as listen_host"
         )
     if ip is None and not (HOST_NAME_PATTERN.fullmatch(address.host) and ADDRESS_PATTERN.fullmatch(text)):
         raise ConfigError(

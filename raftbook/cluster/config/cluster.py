@@ -98,6 +98,10 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     api_address: Annotated[str, Meta(examples=["127.0.0.1:8101"])]
     fix_address: Annotated[str | None, Meta(description="HOST:PORT", examples=["127.0.0.1:9101"])] = None
     """Where FIX clients connect, if `[fix]` is enabled. It has the same TLS and certificates as `api_address`."""
+    listen_host: Annotated[str | None, Meta(description="an IP address", examples=["10.0.0.1"])] = None
+    """The address on which the node listens, with the ports of the addresses above. By default it listens on their
+    hosts. Set it if the machine does not have them, as [behind NAT](../three-machines.md#names-and-nat). `0.0.0.0`
+    means all its IPv4 addresses."""
     joins: bool = False
     """With `true`, the node joins a running cluster. It waits until it is added, and never founds one."""
 
@@ -415,7 +419,8 @@ class Config(Struct, frozen=True, kw_only=True):
     def _limit(self, configured: int | None, default: int) -> int:
         if configured is not None:
             return configured
-        return 0 if all(is_loopback(host) for node in self.nodes for host in node.client_hosts) else default
+        hosts = (host for node in self.nodes for host in (*node.client_hosts, node.listen_host) if host is not None)
+        return 0 if all(map(is_loopback, hosts)) else default
 
     def url(self, node_id: str) -> str:
         """The URL of that node for clients."""

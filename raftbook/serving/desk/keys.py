@@ -2,7 +2,7 @@
 
 Only the node that receives a request checks it. Commands in the log are not checked again. A key is looked up in the
 replicated state each time: it is valid as soon as this node has applied its creation, and refused as soon as it has
-applied its revocation. Every failure is a 401 problem.
+applied its revocation. Every failure is a 401 problem, unless the node has no keys yet.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from raftbook.engine.state.state import ApiKeys
+from raftbook.errors import NotReadyError, ProblemError
 from raftbook.security.authentication import Authenticator, SignedClaim, unauthenticated
 from raftbook.serving.desk.caller import Caller, JoiningCaller
 from raftbook.serving.desk.service import Service
@@ -33,14 +34,18 @@ class Keys:
         self.find = find
         self._authenticator = Authenticator(origin, find)
         self.current = self._authenticator.current
-        self.of_token = self._authenticator.check_token
         self.of_fix_password = self._authenticator.check_fix_password
+
+    def of_token(self, token: str) -> KeyRecord:
+        self._require_keys_known()
+        return self._authenticator.check_token(token)
 
     def of_claim(self, claim: SignedClaim) -> Callable[[str, str, bytes], KeyRecord]:
         """Makes the cheap checks, so that no body is read for an invalid claim.
 
         The result takes the method, the target and the body. It checks their signature, and returns the key.
         """
+        self._require_keys_known()
         now = time.time_ns()
         record = self._authenticator.check_claim(claim, now, self._stood_still_s)
 
@@ -49,6 +54,9 @@ class Keys:
             return self.current(record)  # The key may have been revoked while the body arrived.
 
         return verify
+
+    def _require_keys_known(self) -> None:
+        """Raises a 503 problem if this process cannot tell a valid key from a wrong one yet."""
 
     @property
     def _stood_still_s(self) -> float:
@@ -81,6 +89,15 @@ class ClusterKeys(Keys):
     @property
     def _stood_still_s(self) -> float:
         return self._service.stood_still_s
+
+    def _require_keys_known(self) -> None:
+        if not self._keys.records and not self._service.ready:
+            raise ProblemError(
+                503,
+                NotReadyError.code,
+                "this node has not got the log of its cluster yet, so it knows no keys; start the other nodes, and "
+                "check that they reach each other (the nodes log `peer_not_connected` with the reason)",
+            )
 
     def _find(self, key_id: str) -> KeyRecord | None:
         return self._keys.records.get(key_id)

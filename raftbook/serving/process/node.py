@@ -19,8 +19,10 @@ from raftbook.basics.garbage_collector import tune_garbage_collector, without_lo
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_founding_admin, limits_other_than_configured, other_than_configured
 from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.own_names import check_own_names
 from raftbook.cluster.config.shared_settings import shared_settings
 from raftbook.cluster.maintenance.joining import authority_of
+from raftbook.cluster.maintenance.ownership import keeping_owner
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.event_log import log_assets
 from raftbook.cluster.node.service import NodeService
@@ -77,13 +79,17 @@ def run(
         authority_of(config.security)  # Its faults are told now, and not when a machine wants to join.
     fix_address = config.fix_address(node_id)
     tls = load_tls(config.security, node_id, [node.api.host] if fix_address is None else node.client_hosts)
+    if warning := check_own_names(config, node_id, f'listen_host = "0.0.0.0" in the [[nodes]] table of {node_id}'):
+        _log.warning("the node listens on a loopback address", reason=warning)
     raise_descriptor_limit()
     with contextlib.ExitStack() as opened:
         # Before the folder, which a node that cannot listen must leave as it is.
-        api_listener = opened.enter_context(ListenAddress.for_clients(node_id, node.api).bind())
-        peer_listener = opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
+        api_listener = opened.enter_context(ListenAddress.for_clients(node_id, node.api, node.listen_host).bind())
+        peer_listener = opened.enter_context(ListenAddress.for_peers(node_id, node.peer, node.listen_host).bind())
         if fix_address is not None:
-            ListenAddress.for_fix(node_id, fix_address).bind().close()  # Its door listens only while the node is ready.
+            # Its door listens only while the node is ready.
+            ListenAddress.for_fix(node_id, fix_address, node.listen_host).bind().close()
+        opened.enter_context(keeping_owner(config.node_folder(node_id, data_dir)))
         tune_garbage_collector()
         with without_looks():
             folder = StorageFolder.open(
@@ -162,7 +168,7 @@ async def _serve(
     try:
         api_listener.listen(LISTEN_BACKLOG)
     except OSError as error:
-        raise ListenAddress.for_clients(node_id, node.api).failure(error) from error
+        raise ListenAddress.for_clients(node_id, node.api, node.listen_host).failure(error) from error
     random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
     service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
     transport = transport_of(service, folder, peer_listener, tls)
@@ -186,6 +192,7 @@ async def _serve(
         peer_address=node.peer_address,
         api_address=node.api_address,
         **({} if fix_door is None else {"fix_address": node.fix_address}),
+        **({} if node.listen_host is None else {"listen_host": node.listen_host}),
         page=f"{config.url(node_id)}/",
         tls=tls is not None,
         applied_index=service.state.index,

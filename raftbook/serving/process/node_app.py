@@ -59,12 +59,14 @@ class NodeApp(Entrance):
 def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor | None:
     """Starts the FIX door of a NodeApp, if its node has one. The caller stops it."""
     assert isinstance(app, NodeApp)
-    address = app.desk.reads.config.fix_address(node_id)
+    config = app.desk.reads.config
+    address = config.fix_address(node_id)
     if address is None:
         return None
     from raftbook.serving.doors.fix.door import FixDoor  # noqa: PLC0415 (a node without it starts sooner)
 
-    door = FixDoor(app.desk, server, ListenAddress.for_fix(node_id, address).bind, app.fix_figures)
+    listening = ListenAddress.for_fix(node_id, address, config.node(node_id).listen_host)
+    door = FixDoor(app.desk, server, listening.bind, app.fix_figures)
     door.start()
     return door
 

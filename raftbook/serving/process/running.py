@@ -65,7 +65,7 @@ def _log_expiry(tls: NodeTls) -> None:
         _log.warning(
             "the certificate expires soon",
             expires=f"{tls.expires_at:%Y-%m-%d}",
-            fix="run `raftbook certs renew ID`, then send SIGHUP to this process",
+            fix="run `raftbook certs renew ID`, then send SIGHUP to this process; under systemd, restart it",
         )
 
 

@@ -159,7 +159,8 @@ class FileDisk:
         self._lock_descriptor: int | None = None
         with self._explained("create the folder", None):
             self._make_folder()
-        self._reserve_bytes = self._found_reserve_bytes()
+        with self._explained("read", _RESERVE_NAME):
+            self._reserve_bytes = self._found_reserve_bytes()
         _DISKS.add(self)
 
     def _make_folder(self) -> None:

@@ -23,13 +23,14 @@ from raftbook.serving.doors.v1.door import door_with
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
-from tests.support.api_keys import headers_for
+from tests.support.api_keys import KeyAuth, headers_for
 from tests.support.keyed_venue import (
     ADMIN,
     ALICE,
     BOTH,
     READER,
     assert_refused,
+    config_with_keys,
 )
 from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.sample_orders import order
@@ -344,3 +345,14 @@ async def test_the_body_of_a_request_that_cannot_be_good_is_not_even_read(venue,
 async def test_a_signed_body_that_is_too_large_is_refused_before_it_is_all_read(venue, alice):
     response = await alice.post("/v1/orders", content=b"x" * (venue.service.config.limits.max_body_bytes + 1))
     assert_refused(response, 413, "body_too_large")
+
+
+@pytest.mark.parametrize("key", [ADMIN, READER], ids=["signature", "token"])
+async def test_a_node_without_a_log_does_not_blame_the_key(key):
+    empty = MemoryNode.without_log(config_with_keys())
+    transport = httpx.ASGITransport(NodeApp(empty))
+    auth = KeyAuth(key, empty.origin)
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost", auth=auth) as client:
+        answer = await client.get("/v1/cluster")
+    assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
+    assert "knows no keys; start the other nodes" in answer.json()["detail"]

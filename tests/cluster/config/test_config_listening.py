@@ -1,0 +1,63 @@
+"""Where a node listens, if that is not the address that it announces."""
+
+from __future__ import annotations
+
+import errno
+import socket
+
+import pytest
+
+from raftbook.basics.listening import ListenAddress
+from raftbook.cluster.config.own_names import check_own_names
+from raftbook.errors import ConfigError
+from tests.support.config_texts import MINIMAL, error_of, parse
+
+pytestmark = pytest.mark.quick
+
+SECURITY = """
+[security]
+ca_file = "ca.pem"
+certificate_file = "{id}.pem"
+key_file = "{id}.key"
+require_keys = true
+"""
+
+
+def test_listening_on_a_network_needs_tls_and_keys_and_has_limits():
+    text = f'{MINIMAL}listen_host = "0.0.0.0"\n'
+    assert "listen_host: '0.0.0.0' is not a loopback address" in error_of(text)
+    assert parse(text + SECURITY).key_requests_per_s > 0
+    assert parse(f'{MINIMAL}listen_host = "127.0.0.2"\n').key_requests_per_s == 0
+
+
+@pytest.mark.parametrize("host", ["", "n1.example.com", "10.0.0.1:7101", "224.0.0.1", "::1%eth0"])
+def test_listen_host_is_an_ip_address(host):
+    assert "is not an IP address of a machine" in error_of(f'{MINIMAL}listen_host = "{host}"\n{SECURITY}')
+
+
+def test_addresses_that_share_a_host_need_their_own_ports():
+    text = MINIMAL.replace("127.0.0.1:8101", "127.0.0.2:7101")
+    parse(text)
+    assert "have the same port" in error_of(f'{text}listen_host = "127.0.0.1"\n')
+
+
+def test_it_replaces_an_address_that_the_machine_does_not_have():
+    announced, foreign = ("127.0.0.2", 0), OSError(errno.EADDRNOTAVAIL, "not available")
+    with ListenAddress.for_peers("n1", announced, "127.0.0.1").bind() as listener:
+        assert listener.getsockname()[0] == "127.0.0.1"
+    assert "through NAT, set listen_host of node n1" in str(ListenAddress.for_peers("n1", announced).failure(foreign))
+    wrong = str(ListenAddress.for_peers("n1", announced, "127.0.0.3").failure(foreign))
+    assert wrong.endswith("on 127.0.0.3:0: not available. Set listen_host of node n1 to an address of this machine")
+
+
+def test_a_name_that_means_loopback_is_refused_if_the_peers_are_elsewhere(monkeypatch):
+    def check(own: str, peer: str, more: str = "") -> str | None:
+        monkeypatch.setattr(socket, "gethostbyname", {"one": own, "two": peer}.__getitem__)
+        other = '[[nodes]]\nid = "n2"\npeer_address = "two:7101"\napi_address = "two:8101"\n'
+        return check_own_names(parse(MINIMAL.replace("127.0.0.1", "one") + more + other + SECURITY), "n1", "a setting")
+
+    with pytest.raises(ConfigError, match=r"one means the loopback address 127.0.1.1 .* with a setting"):
+        check("127.0.1.1", "10.0.0.2")
+    assert "no other machine can reach n1" in check("127.0.1.1", "127.0.0.2")
+    assert check("10.0.0.1", "10.0.0.2") is None
+    assert check("127.0.1.1", "10.0.0.2", 'listen_host = "0.0.0.0"\n') is None
