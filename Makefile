@@ -13,7 +13,7 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-system test-campaigns test-slow soak lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
-	fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
+	test-deploy fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: .venv/ready
 	$(BIN)/raftbook demo
@@ -32,6 +32,10 @@ test-campaigns: .venv/collected
 # Both in one run, which is faster: some tests wait, while others compute.
 test-slow: .venv/collected
 	$(PYTEST) --numprocesses 3 -m "system or campaign"
+
+# Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
+test-deploy: .venv/ready
+	$(BIN)/python -m tests.deploy.operations
 
 # Runs the random tests with new seeds, on one core. It prints each failure as a command that repeats it.
 soak: .venv/ready
