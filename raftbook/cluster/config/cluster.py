@@ -188,7 +188,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
     log_retain_entries: Annotated[int, Meta(ge=0, le=1 << 40)] = 10_000
 
     # How many of the latest events a node can send again to a subscriber that has missed some. A subscriber that has
-    # missed more gets a snapshot.
+    # missed more gets a snapshot. For each event, a node also keeps 256 to 512 bytes of the tape, for instances that
+    # are behind.
     feed_events_kept: Annotated[int, Meta(ge=1, le=100_000_000)] = 65_536
 
     # How much may wait for a subscriber that does not read. Beyond it, the connection is closed with code 4008, so that

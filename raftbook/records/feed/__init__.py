@@ -5,6 +5,7 @@
 
     feed.py        the latest entries and all symbols, bounded together
     symbol_feed.py what is remembered of one symbol
+    tapes.py       the tapes of the latest entries
     netting.py     makes an update from the changes that the engine's book recorded
     channels.py    book, l3, trades, orders, balances, positions, tape: a snapshot, and what follows a position
     merging.py     several updates of one symbol in one

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain
+from math import inf
 from typing import Any, Final, NamedTuple
 
 from raftbook.formats.json import Json, order_to_json, record_to_json
@@ -303,17 +304,19 @@ class TapeChannel(NamedTuple):
 
         It comes without entries too, since its log time may seal a block.
         """
-        entries = feed.entries_after(index, with_huge=True)
-        return None if entries is None else [self._update(feed, index, entries)]
+        step = self.step_after(feed, index, inf)
+        return None if step is None else [step[0]]
 
-    def messages_of_entries(self, feed: Feed, index: int, entries: Sequence[FeedEntry], /) -> list[Message]:
-        return [
-            self._update(feed, index, entries) | {"sequence": entries[-1].index, "timestamp": entries[-1].timestamp}
-        ]
-
-    def _update(self, feed: Feed, index: int, entries: Sequence[FeedEntry]) -> Message:
-        tapes = [{"log_index": one.index, "timestamp": one.timestamp, "tape": one.tape} for one in entries if one.tape]
-        return {**self._message("update", feed), "first_sequence": index + 1, "entries": tapes}
+    def step_after(self, feed: Feed, index: int, enough_bytes: float) -> tuple[Message, int] | None:
+        """As `messages_after`, but the message ends once it has `enough_bytes`. Also returns the position after it."""
+        found = feed.tapes.after(index, enough_bytes)
+        if found is None:
+            return None
+        tapes, has_more = found
+        end, time = tapes[-1][:2] if has_more else (feed.index, feed.exchange.time)
+        entries = [{"log_index": at, "timestamp": timestamp, "tape": tape} for at, timestamp, tape in tapes]
+        rest = {"sequence": end, "timestamp": time, "first_sequence": index + 1, "entries": entries}
+        return self._message("update", feed) | rest, end
 
 
 Channel = MarketChannel | AccountOrders | AccountBalances | AccountPositions | TapeChannel

@@ -5,6 +5,7 @@ with it. A subscriber that misses a forgotten update starts again from a snapsho
 
 So does a subscriber that comes to a *huge* entry. Decoding and writing all its events would take several times as long
 as their execution, and a leader sends no heartbeat meanwhile. Only its tape is sent, which needs neither.
+The tapes have a limit of their own, in bytes.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Final
 from raftbook.engine.exchange import Exchange
 from raftbook.records.feed.accounts import accounts_with_money, events_by_account
 from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed
+from raftbook.records.feed.tapes import Tapes
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
 from raftbook.vocabulary.events import Event, PositionEvent, Trade
@@ -25,6 +27,8 @@ from raftbook.vocabulary.records import Instrument
 MOST_EVENTS_TOLD: Final = 65_536
 """An entry with more events is huge, unless the feed keeps that many."""
 _HUGE_ENTRIES_KEPT: Final = 4
+_TAPE_BYTES_AN_EVENT: Final = 256
+"""The feed keeps so many bytes of the tape for each event that it keeps."""
 
 
 class FeedEntry:
@@ -55,10 +59,6 @@ class FeedEntry:
         self._by_account: dict[str, list[Event]] | None = None
         self._with_money: set[str | None] | None = None
         self._paid: dict[str, list[str]] | None = None
-
-    @property
-    def tape(self) -> bytes:
-        return self._result.tape
 
     @property
     def events(self) -> tuple[Event, ...]:
@@ -119,6 +119,7 @@ class Feed:
         self._entries: deque[FeedEntry] = deque()
         self._held_events = 0
         self._held_from = index
+        self.tapes = Tapes(index, _TAPE_BYTES_AN_EVENT * self._events_kept)
         log_time = exchange.log_index, exchange.time
         self._symbols = {
             symbol: SymbolFeed(book.untouched(), log_time, book.trades[-1] if book.trades else None)
@@ -154,6 +155,8 @@ class Feed:
         self.index = result.log_index
         if not result.runs:
             return
+        if result.tape:
+            self.tapes.add(result.log_index, result.timestamp, result.tape)
         entry = FeedEntry(result, self.most_events_told)
         log_time = entry.index, entry.timestamp
         for touched in result.touched:
@@ -208,7 +211,7 @@ class Feed:
             count += entry.size
         return count
 
-    def entries_after(self, index: int, *, with_huge: bool = False) -> list[FeedEntry] | None:
+    def entries_after(self, index: int) -> list[FeedEntry] | None:
         """The entries after `index` that led to anything; None if some of them are forgotten, or huge.
 
         O(entries returned).
@@ -219,7 +222,7 @@ class Feed:
         for entry in reversed(self._entries):
             if entry.index <= index:
                 break
-            if entry.is_huge and not with_huge:
+            if entry.is_huge:
                 return None
             found.append(entry)
         found.reverse()

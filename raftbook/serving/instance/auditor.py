@@ -245,6 +245,12 @@ class Auditor:
             checked_from = (books.first_checked_block, books.first_time) if has_missed else None
             await asyncio.to_thread(self.folder.extend, signed, hashes, books.time, checked_from)
             self._recorded_books = books
+            if has_missed:
+                _log.warning(
+                    "the trades of a period are not checked; `raftbook instance status` lists it",
+                    from_block=record.tree.size,
+                    to_block=books.first_checked_block,
+                )
 
     async def _hashes_between(self, record: Record, signed: Checkpoint, blocks: Blocks) -> bytes | None:
         """The hashes that lead from the record to the checkpoint; None if the nodes no longer keep them.

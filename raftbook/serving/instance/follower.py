@@ -166,6 +166,12 @@ class Follower:
                     elif message.get("channel") == ORDERS:
                         self._take_fills(url, message)
                     elif message.get("type") == "snapshot":
+                        _log.warning(
+                            "the instance is too far behind, so it cannot check some trades; taking new books",
+                            url=url,
+                            after_log_index=books.index,
+                            up_to_log_index=message.get("sequence"),
+                        )
                         self.is_refuted = True
                         raise NoQuorumError("the node no longer has the tape that comes next")
                     elif message.get("channel") == TAPE:
@@ -239,6 +245,13 @@ class Follower:
         index, events = message.get("sequence"), message.get("events", [])
         if type(index) is not int or not isinstance(events, list):
             raise UnreadableTapeError("a message of the channel `orders` cannot be read")
+        if message.get("type") == "snapshot":
+            _log.warning(
+                "some fills of an account are not checked",
+                account=message.get("account"),
+                up_to_log_index=index,
+                why="the node has skipped them, as it does in a burst; compare `raftbook fills` with `raftbook trades`",
+            )
         for event in events:
             if isinstance(event, dict) and "trade_id" in event:
                 self._unchecked_fills.append(Fill(url, str(message.get("account")), {**event, "log_index": index}))

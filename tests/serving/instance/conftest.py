@@ -75,10 +75,10 @@ class _Replaceable:
 
 
 class Venue:
-    def __init__(self, folder, stack, *, is_upgraded=True):
+    def __init__(self, folder, stack, *, is_upgraded=True, **limits):
         self._folder, self._stack = folder, stack
         self.listeners = {url_of(listener): listener for listener in (free_listener() for _ in range(3))}
-        config = make_config(*(url.removeprefix("http://") for url in self.listeners))
+        config = make_config(*(url.removeprefix("http://") for url in self.listeners), **limits)
         self.leader = MemoryNode(replace(config, security=SecurityConfig(require_keys=True)), is_upgraded=is_upgraded)
         self.nodes = {config.url(node_id): node for node_id, node in self.leader.cluster_nodes.items()}
         self.leader.execute(ACME, *KEYS)

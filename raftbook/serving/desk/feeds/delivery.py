@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.records.feed import Feed, MarketChannel
+from raftbook.records.feed import Feed, MarketChannel, TapeChannel
 from raftbook.records.feed.channels import OwnFormat, Snapshot
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.feed.symbol_feed import FeedUpdate
@@ -43,6 +43,8 @@ STEP_EVENTS: Final = 1_000
 """A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
 MERGED_STEP_EVENTS: Final = 10_000
 """The same if the updates of an interval are merged. With more events, an interval has several updates."""
+STEP_TAPE_BYTES: Final = 1 << 17
+"""The same for the tape. Its subscriber gets the next step only when it has read the earlier ones."""
 AHEAD_WAIT_S: Final = 5.0
 """How long a subscriber that is ahead of this node waits for it to catch up."""
 
@@ -175,6 +177,9 @@ class Group:
 
     def events_after(self, feed: Feed, position: int) -> int:
         """How many events a subscriber at `position` has to hear of. May stop counting beyond those of a step."""
+        if isinstance(self.channel, TapeChannel):
+            found = feed.tapes.after(position, STEP_TAPE_BYTES)
+            return 0 if found is None else STEP_EVENTS + 1 if found[1] else len(found[0])
         if self._of_symbol is not None or self._deferring is not None:
             return self.channel.head(feed) - position
         return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
@@ -192,6 +197,9 @@ class Group:
 
     def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
         """As `block_after`, for the events of one step. Also returns the position after them."""
+        if isinstance(self.channel, TapeChannel):
+            told = self.channel.step_after(feed, position, STEP_TAPE_BYTES)
+            return None if told is None else (self._encoded([told[0]]), told[1])
         is_far = self.events_after(feed, position) > self._step_events
         if is_far and (step := self._first_updates(feed, position) or self._first_entries(feed, position)):
             return step
@@ -354,6 +362,8 @@ class Delivery:
     async def _catch_up(self, subscription: Subscription) -> None:
         try:
             while True:
+                if isinstance(subscription.group.channel, TapeChannel):
+                    await _has_read(subscription.outlet)
                 size = subscription.group.events_after(self._feed(), subscription.position)
                 async with self._slices.reading(subscription.client, size):
                     if self._step(subscription):
@@ -550,6 +560,12 @@ class Delivery:
                 if subscription.outlet.queue(block.frames):
                     touched.append(subscription.outlet)
         group.forget_blocks()
+
+
+async def _has_read(outlet: Outlet) -> None:
+    """The server ends a connection that reads nothing for long, and that cancels this wait."""
+    while outlet.socket.buffered_bytes > STEP_TAPE_BYTES:  # noqa: ASYNC110 (no event tells it)
+        await asyncio.sleep(SLICE_S)
 
 
 def _end(subscription: Subscription, error: Exception) -> None:

@@ -11,6 +11,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.server import ServerProtocol
 
+from raftbook.serving.desk.feeds import delivery
 from raftbook.serving.server import websocket_protocol
 from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
 from tests.support.feed_followers import BookFollower
@@ -124,3 +125,21 @@ async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
         await market.streams_closed()
     assert market.figures.subscriptions == 0
     assert json.loads((await market.http.get("/v1/book/ACME")).text)["bids"] == []
+
+
+async def test_a_subscriber_that_is_far_behind_gets_the_tape_only_as_fast_as_it_reads(monkeypatch):
+    monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", 1_000)
+    async with open_stream_market() as market, open_deaf_stream(market.url) as client:
+        first = market.service.feed.index
+        for entry in range(40):
+            await market.enter(*(order(f"b{entry}-{number}") for number in range(200)))
+        await client.say("subscribe", channel="tape", from_sequence=first)
+        await asyncio.sleep(1)
+        assert 0 < market.figures.messages_sent < 40
+        client.connection.transport.resume_reading()
+        updates = [await client.hear() for _ in range(40)]
+        assert [update["first_sequence"] for update in updates] == [
+            first + 1,
+            *(one["sequence"] + 1 for one in updates[:-1]),
+        ]
+        assert updates[-1]["sequence"] == market.service.feed.index

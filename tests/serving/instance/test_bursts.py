@@ -1,0 +1,43 @@
+"""An instance checks a burst of trades, or says that it could not."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.serving.desk.feeds import delivery
+from raftbook.tape.records import encode_books
+from tests.serving.instance.conftest import Venue
+
+pytestmark = pytest.mark.quick
+
+
+async def after_burst(tmp_path, stack, entries):
+    """All entries come before the instance hears of the first. The nodes keep 40 events, and 10 KiB of the tape."""
+    venue = await Venue(tmp_path, stack, feed_events_kept=40).open()
+    instance = await venue.instance()
+    with capture_logs() as logs:
+        for number in range(entries):
+            venue.enter(f"bob sell 2 ACME @ 100 display=1 id=s{number}", f"alice buy 2 ACME @ 100 id=b{number}")
+        await asyncio.sleep(6)
+    status = await instance.status()
+    assert (status["status"], status["unconfirmed_blocks"]) == ("confirmed", 0)
+    assert encode_books(instance.auditor.follower.feed.exchange) == encode_books(venue.leader.state.exchange)
+    return status["unchecked"], [log["event"] for log in logs if log["log_level"] == "warning"]
+
+
+@pytest.mark.parametrize("step_bytes", [delivery.STEP_TAPE_BYTES, 600], ids=["at once", "in steps"])
+async def test_a_burst_of_more_events_than_a_node_keeps_is_checked(tmp_path, stack, monkeypatch, step_bytes):
+    monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", step_bytes)
+    assert await after_burst(tmp_path, stack, 30) == ([], ["some fills of an account are not checked"])
+
+
+async def test_a_burst_of_more_tape_than_a_node_keeps_brings_warnings(tmp_path, stack):
+    unchecked, warnings = await after_burst(tmp_path, stack, 100)
+    assert len(unchecked) == 1
+    assert warnings[-2:] == [
+        "the instance is too far behind, so it cannot check some trades; taking new books",
+        "the trades of a period are not checked; `raftbook instance status` lists it",
+    ]
