@@ -36,10 +36,11 @@ from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
-from raftbook.client.transport.signatures import Collector
+from raftbook.client.transport.signatures import Collector, Relay
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
+from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddInstrument
@@ -128,6 +129,7 @@ class RaftbookClient:
             tls = client_context(ca_file, certificate_file, key_file)
         self._nodes = Nodes(list(checked_urls))
         self._timeout_s = float(timeout_s)
+        self._relay = Relay()
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
@@ -194,6 +196,7 @@ class RaftbookClient:
         other = copy(self)
         other._nodes = Nodes(list(checked_urls), are_all=True)  # noqa: SLF001 (of this class)
         other._leader = LeaderPreference(self._http, other._nodes)  # noqa: SLF001 (as above)
+        other._relay = Relay()  # noqa: SLF001 (of this class)
         return other
 
     # ---------------------------------------------------------------- submissions
@@ -836,17 +839,18 @@ class RaftbookClient:
     async def voters(self, trusted: str | Voters | None = None) -> str:
         """Returns the list of the voters and their keys, signed by a majority of them.
 
-        `trusted` is an earlier list. Then a majority of its voters must sign too.
+        It carries the earlier lists, by which old receipts are checked. `trusted` is an earlier list. Then its voters
+        must have handed over to this one, step by step, or a majority of them must sign too.
 
         Raises:
             NoQuorumError: no majority has signed. It may do so later.
-            VotersChangedError: too few of the trusted voters are left.
+            VotersChangedError: no handovers lead from the trusted list, and too few of its voters are left.
             WrongClusterError: the trusted list belongs to another cluster.
             ProblemError: the nodes refuse, such as with `feature_not_enabled`.
         """
         earlier = None if trusted is None else Voters.parse(trusted)
         await self._learn_voters()
-        return (await Collector(self._http, self.urls, self._timeout_s).voters(earlier)).format()
+        return (await self._collector().voters(earlier, [] if trusted is None else handovers_in(trusted))).format()
 
     async def fill_receipt(self, trade_id: int, account: str | None = None) -> str:
         """Returns the receipt of an account's fill. `raftbook.notary.receipts.check_receipt` checks it offline.
@@ -858,9 +862,9 @@ class RaftbookClient:
 
     async def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
         """Returns the receipt of what an account had before a time. The default is now. Times are as in `fills`."""
-        voters = await self.voters()
         names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
-        return await self.signed("/v1/receipts/balance", names, voters)
+        # The list comes second, since a list is valid for no time after its end.
+        return await self.signed("/v1/receipts/balance", names, await self.voters())
 
     async def log_time(self) -> int:
         """Asks the cluster for its time, in ns since the epoch. All that was confirmed so far has an earlier time."""
@@ -870,17 +874,23 @@ class RaftbookClient:
     async def signed(self, path: str, parameters: Mapping[str, str], voters: str | Voters) -> str:
         """Asks all nodes for a signed note, and returns the text that a majority of `voters` has signed.
 
-        The note has only valid signatures of these voters. Raises ProblemError if a majority refuses with the same
-        code, and otherwise NoQuorumError if no majority signs the same text.
+        If too few nodes can be reached, one of them fetches the signatures. The note has only valid signatures of these
+        voters. Raises ProblemError if a majority refuses with the same code, or if the only node that can be reached
+        says so. Otherwise it raises NoQuorumError if no majority signs the same text.
         """
         listed = Voters.parse(voters)
         if not self._nodes.are_known:
             await self._learn_voters()
         try:
-            return (await Collector(self._http, self.urls, self._timeout_s).signed(path, parameters, listed)).format()
+            return (await self._collector().signed(path, parameters, listed)).format()
         except NoQuorumError:
             self._nodes.move_on(self.url)  # The voters may have changed. The next call asks for their addresses.
+            if self._relay.url in self.urls:
+                self._nodes.stay_with(self._relay.url)
             raise
+
+    def _collector(self) -> Collector:
+        return Collector(self._http, self.urls, self._timeout_s, self._relay)
 
     # ---------------------------------------------------------------- FIX sessions
 

@@ -17,11 +17,13 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from raftbook.errors import InvalidNoteError
+from raftbook.notary.handovers import End, chain_to, handovers_in
 from raftbook.notary.notes import Note
 from raftbook.notary.voters import CLUSTER_LINE, Voters
 
 _TITLE: Final = "raftbook-receipt-v1"
 _HEAD: Final = re.compile(f"{_TITLE}\n{CLUSTER_LINE}")
+_NUMBER: Final = re.compile("[0-9]{1,19}")
 _FILL_FIELDS: Final = (
     *("trade_id", "log_index", "timestamp", "symbol", "account", "order_id", "client_order_id", "side", "price"),
     *("quantity", "liquidity", "fee", "fee_asset", "auction", "closes_order", "closed_quantity"),
@@ -51,13 +53,40 @@ class Receipt(NamedTuple):
 
 
 def check_receipt(receipt: str | bytes, voters: str | bytes) -> Receipt:
-    """Checks a receipt against the list of voters of its time, offline.
+    """Checks a receipt offline, against a list of voters or one of the earlier lists that it carries.
 
-    Raises InvalidNoteError if it was changed, is above 64 KiB or of another cluster, or lacks a majority's signatures.
+    An earlier list counts only for what happened before it was replaced. Raises InvalidNoteError if the receipt was
+    changed, is above 64 KiB or of another cluster, or lacks a majority's signatures.
     """
-    note, trusted = Note.parse(receipt), Voters.parse(voters)
-    head = _HEAD.match(note.text)
+    note = Note.parse(receipt)
+    return Receipt(note.text, list_that_signed(note, voters).signers(note))
+
+
+def list_that_signed(receipt: Note, voters: str | bytes) -> Voters:
+    """Returns the newest list by which the receipt is valid. Raises as `check_receipt`."""
+    trusted = Voters.parse(voters)
+    head = _HEAD.match(receipt.text)
     if head is None:
         raise InvalidNoteError("this is not a receipt; expected the output of `raftbook receipt fill` or `balance`")
     trusted.check_cluster(head[1], "the receipt")
-    return Receipt(note.text, trusted.check(note))
+    ends: list[End] = []
+    is_signed = len(trusted.signers(receipt)) >= trusted.majority
+    for handover in () if is_signed else chain_to(trusted, handovers_in(voters)):
+        ends.append(handover.end)  # The later ends count too: voters that were removed could sign a false one.
+        if len(handover.old.signers(receipt)) >= handover.old.majority:
+            if not all(_is_before(receipt.text, end) for end in ends):
+                raise InvalidNoteError(
+                    f"the voters of version {handover.old.version} have signed it, but they were replaced at log index "
+                    f"{handover.end.log_index}, and it tells of a later time; get a new receipt from the venue"
+                )
+            return handover.old
+    trusted.check(receipt)
+    return trusted
+
+
+def _is_before(text: str, end: End) -> bool:
+    """Whether the receipt has a time, and tells of nothing after `end`."""
+    most = {**end._asdict(), "before": end.timestamp}
+    told = [(name, value) for name, _, value in (line.partition(" ") for line in text.split("\n")) if name in most]
+    has_time = any(name in ("timestamp", "before") for name, _ in told)
+    return has_time and all(_NUMBER.fullmatch(value) and int(value) <= most[name] for name, value in told)

@@ -9,13 +9,14 @@
 
 The voters are sorted by id. n3 has not entered a key yet. It cannot sign, but it counts when the majority is computed.
 
-Nodes sign only their current list. Whoever trusts an older list takes it if a majority of that older list has signed.
-So a reader can skip any number of versions, as long as most of the voters that it knows are still there.
+Nodes sign only their current list. Whoever trusts an older list follows the handovers from it (handovers.py). Where
+these end, it still takes the current list if a majority of the last one that it trusts has signed.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -62,6 +63,12 @@ class Voters:
             return data
         text = decoded(data)
         return cls.of_text(Note.parse(text).text if "\n\n—" in text else text.rstrip("\n") + "\n")
+
+    @classmethod
+    def of_keys(cls, cluster_id: str, version: int, keys: Mapping[str, str | None]) -> Voters:
+        """`keys` has the signing key of each voter as the log has it, or None."""
+        verifiers = tuple(Verifier.of_node(name, key) for name, key in keys.items() if key is not None)
+        return cls(cluster_id, version, verifiers, tuple(name for name, key in keys.items() if key is None))
 
     @classmethod
     def of_text(cls, text: str) -> Voters:

@@ -536,5 +536,9 @@ async def test_a_fill_has_a_receipt_that_a_majority_has_signed(pages: Pages, clu
 
     for node_id in ("n1", "n3"):
         await page.route(f"{cluster.url(node_id)}/v1/receipts/*", with_other_price)
+    async with page.expect_download() as download:  # n2 fetches the notes of the others.
+        await page.locator("#fill-rows button").first.click()
+    assert (await (await download.value).path()).read_bytes() == receipt
+    await page.route(lambda url: "&voter=" in url, with_other_price)
     await page.locator("#fill-rows button").first.click()
     await expect(page.get_by_text("It needs the signatures of 2 voters, but this page got 1.")).to_be_visible()

@@ -82,4 +82,7 @@ def test_a_configuration_with_the_old_id_is_accepted(node, backup, raftbook, tmp
     )
     where = ("--config", str(config), "--id", "n1", "-o", "table")
     for command in (("restore", made["folder"], "--same-cluster"), ("node", "recover", "--accept-loss")):
-        assert raftbook(*command, *where).exit_code == 0
+        done = raftbook(*command, *where)
+        assert (done.exit_code, "Participants need the old list" in done.stderr) == (0, True)
+    refused = raftbook("node", "recover", *where)
+    assert (refused.exit_code, "Participants need the old list" in refused.stderr) == (2, True)

@@ -41,9 +41,14 @@ async def hanging(_scope, receive, _send) -> None:
 
 def give_new_keys(cluster, *node_ids: str) -> None:
     for node_id in node_ids:
-        node = cluster.nodes[node_id]
-        node.signer, node._own_record._tells_key_at = Signer(node_id, node_id.encode() * 16), 0.0
+        cluster.nodes[node_id].lose_key()
     cluster.leader.enter_keys()
+
+
+def forget_handovers(cluster) -> None:
+    """As if an older release had changed the voters."""
+    for node in cluster.nodes.values():
+        node._handover_keeper._by_text.clear()
 
 
 async def test_a_read_key_for_one_account_and_one_url_are_enough_to_get_all_signatures(cluster):
@@ -104,7 +109,8 @@ async def test_a_made_up_list_decides_nothing_while_one_node_still_shows_the_tru
 
 async def test_one_node_under_two_urls_is_no_majority(cluster):
     trusted = await cluster.client().voters()
-    await cluster.close("n3")
+    await cluster.stop("n3")
+    cluster.leader.disconnect("n2")
     cluster.instead["n2"][PATH] = cluster.app_of("n1")
     with pytest.raises(
         NoQuorumError, match=f"{cluster.urls['n1']}: it signed; .*{cluster.urls['n3']}: no node answers"
@@ -121,7 +127,8 @@ async def test_one_answer_with_a_majority_is_enough_as_an_instance_gives_it(clus
 
 async def test_only_the_refusal_of_a_majority_is_definite(cluster):
     trusted = await cluster.client().voters()
-    await cluster.close("n3")
+    await cluster.stop("n3")
+    cluster.leader.disconnect("n2")
     cluster.instead["n2"][PATH] = refusing(404, "not_held")
     with pytest.raises(NoQuorumError):
         await cluster.client().signed(PATH, {}, trusted)
@@ -131,13 +138,15 @@ async def test_only_the_refusal_of_a_majority_is_definite(cluster):
     assert refusal.value.code == "not_held"
 
 
-async def test_a_newer_list_is_followed_while_most_trusted_keys_remain(cluster):
+async def test_without_handovers_a_newer_list_is_followed_while_most_trusted_keys_remain(cluster):
     client = cluster.client()
     trusted = await client.voters()
     give_new_keys(cluster, "n3")
+    forget_handovers(cluster)
     newer = await client.voters(trusted)
     assert Voters.parse(newer).version == 4
     give_new_keys(cluster, "n2")
+    forget_handovers(cluster)
     assert Voters.parse(await client.voters(newer)).version == 5
     with pytest.raises(VotersChangedError, match="only n1 signed it"):
         await client.voters(trusted)
@@ -146,7 +155,8 @@ async def test_a_newer_list_is_followed_while_most_trusted_keys_remain(cluster):
 async def test_a_trusted_voter_that_is_only_down_leaves_the_newer_list_undecided(cluster):
     trusted = await cluster.client().voters()
     give_new_keys(cluster, "n3")
-    await cluster.close("n2")
+    forget_handovers(cluster)
+    await cluster.stop("n2")
     with pytest.raises(NoQuorumError):
         await cluster.client().voters(trusted)
 
@@ -196,7 +206,7 @@ async def test_one_node_cannot_replay_what_a_majority_has_signed_earlier(cluster
 async def test_nodes_that_signed_different_texts_are_asked_again(cluster):
     """A checkpoint changes when a block is sealed, which can happen between the answers of two nodes."""
     trusted = await cluster.client().voters()
-    await cluster.close("n3")
+    await cluster.stop("n3")
 
     async def once(*request):
         del cluster.instead["n1"][PATH]

@@ -21,6 +21,7 @@ PACKAGE = Path(raftbook.__file__).parent
 ORDERS = 30
 ALWAYS_AT_WORK = {
     "cluster/node/pulse.py",
+    "cluster/node/handover_keeper.py",
     "cluster/node/own_record.py",
     "basics/garbage_collector.py",
     "cluster/node/snapshots.py",

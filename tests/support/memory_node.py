@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import random
 from collections import deque
 from functools import partial
@@ -28,6 +29,7 @@ from raftbook.cluster.replication.network.binding import successor_of
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.errors import NotReadyError
+from raftbook.notary.notes import Signer
 from raftbook.state_machine import StateMachine
 from raftbook.trials.simulation.world.disk import SimulatedDisk
 from tests.support.direct_history import DirectHistory
@@ -212,6 +214,12 @@ class MemoryNode(NodeService):
             NodeService._tell_key(node)
             node._schedule_step()
             self.cluster_nodes.run()
+
+    def lose_key(self) -> None:
+        """It has a new signing key, as after its disk was replaced. `enter_keys` tells the cluster."""
+        key = hashlib.sha256(self.signer.verifier.public_key).digest()
+        self.signer = self._handover_keeper._signer = Signer(self.node_id, key)
+        self._own_record._tells_key_at = 0.0
 
     def _exchange_reports(self) -> None:
         for node in self.cluster_nodes.values():

@@ -43,6 +43,11 @@ class SigningCluster:
         for node_id in node_ids:
             await self.servers[node_id].aclose()
 
+    async def stop(self, *node_ids: str) -> None:
+        """Neither clients nor nodes can reach these nodes any more."""
+        await self.close(*node_ids)
+        self.leader.disconnect(*node_ids)
+
     def app_of(self, node_id: str) -> ASGIApp:
         own = NodeApp(self.nodes[node_id])
 

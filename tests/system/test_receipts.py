@@ -11,6 +11,9 @@ from pathlib import Path
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.notary.notes import Note
+from raftbook.notary.receipts import check_receipt
+from raftbook.notary.voters import Voters
 from raftbook.trials.processes.local_cluster import funded_market
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
@@ -60,3 +63,24 @@ async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(ma
     assert raftbook("receipt", "check", "fill", "--voters", "voters", folder=tmp_path).returncode == 1
     cluster.kill(next(node_id for node_id, other in cluster.urls.items() if other == last))
     assert raftbook("receipt", "fill", "1", "--account", "alice", "--url", url, folder=tmp_path).returncode == 3
+
+
+async def test_the_chain_of_voters_outlives_the_removal_of_a_majority_and_a_restart(make_cluster, tmp_path):
+    cluster = make_cluster(**funded_market(["alice"]))
+    await cluster.start_and_elect()
+    async with RaftbookClient(cluster.url("n1")) as client:
+        trusted = await client.voters()
+        asked = {"account": "alice", "before": str(await client.log_time())}
+        n2, n3 = [await client.get("/v1/receipts/balance", {**asked, "voter": voter}) for voter in ("n2", "n3")]
+    receipt = Note.parse(n2.document).merged(Note.parse(n3.document)).format()
+    for node_id in ("n3", "n2"):
+        done = raftbook("cluster", "remove-node", node_id, "--url", cluster.url("n1"), folder=tmp_path)
+        assert done.returncode == 0, done.stderr
+        await cluster.removed(node_id)
+    await cluster.terminate("n1")
+    cluster.start("n1")
+    await cluster.wait_for_leader(deadline_s=DEADLINE_S)
+    async with RaftbookClient(cluster.url("n1")) as client:
+        published = await client.voters(trusted)
+    assert Voters.parse(published).names == ("n1",)
+    assert check_receipt(receipt, published).signers == ("n2", "n3")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from cli.commands.operating.consequences import OF_NEW_CLUSTER_ID
 from cli.commands.operating.node import ConfigFile, DataDir, NodeId
 from cli.common import completion, options
 from cli.display.errors import WrongUsageError, start_command, tell
@@ -136,6 +137,8 @@ def restore(
     require_assertions()
     loaded = None if config is None else load_config(config, os.environ)
     tune_garbage_collector()
+    if same_cluster:
+        tell(OF_NEW_CLUSTER_ID)
     with error_console().status(f"checking and restoring {folder}") if sys.stderr.isatty() else nullcontext():
         source = Backup.open(folder)
         checked = source.manifest.checked

@@ -209,7 +209,8 @@ async def _set_limits(client: RaftbookClient, raised_at: int) -> None:
 def voters(*, access: Access, output: options.OutputOfNote = None) -> None:
     """Prints the list of the voters and their keys, against which anybody can check receipts.
 
-    The operator publishes it. The exit code is 3 if no majority of the voters answers.
+    It carries the earlier lists, so old receipts stay valid. The operator publishes it.
+    The exit code is 3 if no majority of the voters answers.
     """
     from raftbook.notary.voters import Voters
 
@@ -297,6 +298,8 @@ def promote(*, node_id: NodeId, access: Access, output: options.Output = None) -
         import asyncio
         import time
 
+        if warning := consequences.of_changing_voters(dict(await client.cluster()), node_id, is_voter=True):
+            tell(warning)
         report = await _submit(client, {"op": "promote_node", "node_id": node_id})
         give_up_at = time.monotonic() + VOTE_WAIT_S
         while report["status"] == "accepted":
@@ -351,6 +354,8 @@ def remove_node(
             raise WrongUsageError("a gateway has no nodes of its own; run this at a node of the shard")
         if not accept_history_loss and (reason := await why_history_is_needed(client, cluster, node_id)):
             return {"status": "rejected", "detail": reason}
+        if warning := consequences.of_changing_voters(cluster, node_id, is_voter=False):
+            tell(warning)
         report = await _submit(client, {"op": "remove_node", "node_id": node_id})
         if report["status"] == "accepted" and (
             reason := await why_still_voting(client, cluster, node_id, wait_s=wait_s)

@@ -9,13 +9,18 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cli.display.venue import payout_words, skipped_trades
-from raftbook.vocabulary.types import ALL_ACCOUNTS, SECOND_NS
+from raftbook.vocabulary.types import ALL_ACCOUNTS, SECOND_NS, SIGNING_LEVEL
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
     from raftbook.client import RaftbookClient
 
 _FINAL: Final = "This cannot be undone."
+OF_NEW_CLUSTER_ID: Final = (
+    "The old voters cannot vouch for a cluster with a new id, so the instances of participants stop. When the cluster "
+    "runs, publish the output of `raftbook cluster voters` beside the old list. Participants need the old list for "
+    "their old receipts, and start their instances with the new list as --voters and a new --data-dir"
+)
 
 
 def _orders(count: int) -> str:
@@ -161,4 +166,19 @@ async def of_joining_as(node_id: str, client: RaftbookClient) -> str | None:
     return (
         f"{node_id} belongs to the cluster already, at {old['peer_address']}. This machine takes its place, with an "
         f"empty log. The old {node_id} must never start again. To add a node instead, leave out --id."
+    )
+
+
+def of_changing_voters(cluster: Json, node_id: str, *, is_voter: bool) -> str | None:
+    """Whether too many voters run a release that signs receipts, but no handover to the next list of voters."""
+    before = {node["id"] for node in cluster["nodes"] if node.get("is_voter")}
+    after = before | {node_id} if is_voter else before - {node_id}
+    older = {node["id"] for node in cluster["nodes"] if node.get("newest_level") == SIGNING_LEVEL} & (before | after)
+    is_signed = all(2 * len(voters - older) > len(voters) for voters in (before, after))
+    if is_signed or not older or before == after or cluster.get("feature_level", 0) < SIGNING_LEVEL:
+        return None
+    return (
+        f"The release of {', '.join(sorted(older))} signs no handover to the next list of voters. If you do not "
+        "upgrade first, participants must keep the present list for their old receipts, and may need the new one for "
+        "`raftbook instance start --voters`."
     )

@@ -247,12 +247,15 @@ def recover(
 
     require_assertions()
     loaded = _loaded(config)
+    if accept_loss:
+        tell(consequences.OF_NEW_CLUSTER_ID)
     with keeping_owner(loaded.node_folder(node_id, data_dir)):
         last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
     if not accept_loss:
         raise WrongUsageError(
             f"{node_id} has the log up to entry {last_index}. If it goes on alone, all later entries are lost, and "
-            "every other node has to join again with an empty folder. If you accept this, add --accept-loss"
+            "every other node has to join again with an empty folder. "
+            f"{consequences.OF_NEW_CLUSTER_ID}. If you accept this, add --accept-loss"
         )
     again = start_command(config, node_id, data_dir)
     told = (

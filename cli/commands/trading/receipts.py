@@ -49,15 +49,28 @@ def balance(
 def check(
     file: Annotated[Path, typer.Argument(metavar="FILE", parser=Path, help="The receipt.")],
     voters: Annotated[
-        Path, typer.Option("--voters", metavar="FILE", parser=Path, help="The list of voters of the receipt's time.")
+        Path,
+        typer.Option(
+            "--voters", metavar="FILE", parser=Path, help="The list of voters that the operator has published."
+        ),
     ],
     output: options.Output = None,
 ) -> None:
     """Checks a receipt offline, and prints what is signed. The exit code is 1 if it is not valid."""
-    from raftbook.notary.receipts import check_receipt
+    from raftbook.notary.notes import Note
+    from raftbook.notary.receipts import list_that_signed
     from raftbook.notary.voters import Voters
 
-    trusted = read_note(voters, Voters.parse).format()
-    text, signers = read_note(file, lambda content: check_receipt(content, trusted))
-    shown = f"{text}\nvalid: signed by {', '.join(signers)}"
-    print_result({"valid": True, "signed_by": signers, "text": text}, output, lambda _: shown)
+    newest, published = read_note(voters, lambda content: (Voters.parse(content), content))
+
+    def checked(content: bytes) -> tuple[Note, Voters]:
+        note = Note.parse(content)
+        return note, list_that_signed(note, published)
+
+    note, signing = read_note(file, checked)
+    signers = signing.signers(note)
+    shown = f"{note.text}\nvalid: signed by {', '.join(signers)}"
+    if signing != newest:
+        shown += f", with the keys of version {signing.version} of the list, which was replaced later"
+    found = {"valid": True, "signed_by": signers, "voters_version": signing.version, "text": note.text}
+    print_result(found, output, lambda _: shown)

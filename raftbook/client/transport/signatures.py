@@ -1,24 +1,36 @@
 """Asks all nodes for a signed text, and merges equal texts until a majority of the voters has signed one.
 
 A node answers with its own signature, and an instance with those of a majority. No answer is believed for its URL:
-only signatures that fit the list of voters count.
+only signatures that fit the list of voters count. So if too few nodes can be reached, as behind a proxy, those that
+answer fetch the notes of the other voters. Such a node can withhold a note or repeat an old one, but cannot forge one.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
 
 from raftbook.client.transport.http import HttpExchange
 from raftbook.errors import InvalidNoteError, NoQuorumError, NotEnabledError, ProblemError, RaftbookError
+from raftbook.notary.handovers import Handover, handovers_in, newest_after, with_chain
 from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 
 LATE_S: Final = 0.1
 """How long to wait for the other nodes once a majority has signed. A canceled request costs its connection."""
+NEW_LIST_S: Final = 2.0
+"""The same for a list of voters that is new to the client. A slower node may show that another list has followed."""
+SILENT_S: Final = 0.5
+"""How long to wait for a majority after the first answer. Then the nodes that have answered fetch the signatures."""
+RELAY_S: Final = 60.0
+"""How long the client then asks only such a node, before it tries the other addresses again."""
+_VOTERS: Final = "/v1/voters"
+_CANNOT_RELAY: Final = "this server does not fetch signatures, since it is an instance or runs an older release"
 _ATTEMPTS: Final = 3
 """The answers differ while the list of voters changes, and while a block of the tape is sealed."""
 _PAUSE_S: Final = 0.3
@@ -31,12 +43,21 @@ class Answers:
     """What each URL has answered: a note whose signatures are not checked yet, or an error. Pure.
 
     A text counts only if `least_urls` have answered with it. Otherwise one node could replay an old note of a majority.
+    The answer of a voter through a node counts as that of a URL. Where that matters, the request needs a nonce.
     """
 
     def __init__(self, least_urls: int = 1) -> None:
         self._least_urls = least_urls
         self.notes: dict[str, Note] = {}
         self.errors: dict[str, RaftbookError] = {}
+        self.handovers: list[Handover] = []
+        self.asked: list[str] = []
+        self.relays: dict[str, str] = {}
+        """Maps each source such as "n2 through URL" to its URL."""
+
+    @property
+    def differ(self) -> bool:
+        return len({note.text for note in self.notes.values()}) > 1
 
     def signed_by(self, voters_of: Callable[[str], Iterable[Voters]]) -> Note | None:
         """Returns the text that a majority of each of its lists of voters has signed, or None.
@@ -56,17 +77,42 @@ class Answers:
                 return note
         return None
 
-    def failure(self, majority: int, node_at: Callable[[str], str]) -> RaftbookError:
-        """Returns the refusal of `majority` nodes, or of all that were asked. Otherwise the matter is undecided."""
+    @property
+    def answering(self) -> list[str]:
+        """The URLs that have answered for themselves, with a note or a problem."""
+        problems = [url for url, error in self.errors.items() if isinstance(error, ProblemError)]
+        return [url for url in (*self.notes, *problems) if url not in self.relays]
+
+    def direct(self) -> Answers:
+        """Returns the answers that no node has fetched from another."""
+        direct = Answers(self._least_urls)
+        direct.handovers = self.handovers
+        direct.notes = {url: note for url, note in self.notes.items() if url not in self.relays}
+        return direct
+
+    def refusal(self, majority: int, node_at: Callable[[str], str]) -> RaftbookError | None:
+        """Returns the refusal of `majority` nodes, or of all that were asked, if there is one.
+
+        A refusal has no signature. So what a node tells of other voters counts only if no other node answers.
+        """
+        uses_relayed = bool(self.relays) and len(self.answering) < 2
+        sources = [source for source in self.asked if (source in self.relays) == uses_relayed]
         refusals = {
-            node_at(url): error
-            for url, error in self.errors.items()
-            if isinstance(error, ProblemError) and 400 <= error.status < 500 and error.status not in _NOT_DEFINITE
+            node_at(source): error
+            for source in sources
+            if isinstance(error := self.errors.get(source), ProblemError)
+            and 400 <= error.status < 500
+            and error.status not in _NOT_DEFINITE
         }
-        asked = {node_at(url) for url in (*self.notes, *self.errors)}
         for code, count in Counter(error.code for error in refusals.values()).most_common(1):
-            if count >= min(majority, len(asked)):
+            if count >= min(majority, len({*map(node_at, sources)})):
                 return next(error for error in refusals.values() if error.code == code)
+        return None
+
+    def failure(self, majority: int, node_at: Callable[[str], str]) -> RaftbookError:
+        """Returns the `refusal`. Otherwise the matter is undecided."""
+        if (refusal := self.refusal(majority, node_at)) is not None:
+            return refusal
         texts = list(dict.fromkeys(note.text for note in self.notes.values()))
         told = {url: str(error).partition(";")[0] for url, error in self.errors.items()}
         for url, note in self.notes.items():
@@ -78,36 +124,63 @@ class Answers:
         )
 
 
-class Collector:
-    """Asks the nodes at `urls`. It waits for each of them for `timeout_s`."""
+@dataclass
+class Relay:
+    """The node that has fetched the signatures since the others did not answer, and `until` when it is asked first."""
 
-    def __init__(self, http: HttpExchange, urls: Iterable[str], timeout_s: float) -> None:
+    url: str | None = None
+    until: float = 0.0
+
+
+class _Question(NamedTuple):
+    """`voters_of` gives the lists that must sign a text. `voters` is the list that the client trusts so far."""
+
+    path: str
+    parameters: Mapping[str, str]
+    voters_of: Callable[[Answers, str], Iterable[Voters]]
+    voters: Voters | None
+    least_urls: int = 1
+
+    def signed(self, answers: Answers) -> Note | None:
+        return answers.signed_by(partial(self.voters_of, answers))
+
+
+class Collector:
+    """Asks the nodes at `urls`. It waits for each of them for `timeout_s`, and keeps `relay` up to date."""
+
+    def __init__(self, http: HttpExchange, urls: Iterable[str], timeout_s: float, relay: Relay | None = None) -> None:
         self._http, self._urls, self._timeout_s = http, tuple(urls), timeout_s
+        self._relay = relay or Relay()
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> Note:
         """See `RaftbookClient.signed`."""
-        least_urls = min(voters.majority, len(self._urls))
+        question = _Question(path, parameters, lambda *_: [voters], voters, min(voters.majority, len(self._urls)))
         for _ in range(_ATTEMPTS):
-            answers, note = await self._collect(path, parameters, lambda _: [voters], least_urls)
-            if note is not None or len({one.text for one in answers.notes.values()}) < 2:
+            answers, note = await self._collect(question)
+            if note is not None or not answers.differ:
                 break
         if note is None:
             raise answers.failure(voters.majority, self._http.authenticator.node_at)
         return note
 
-    async def voters(self, trusted: Voters | None) -> Note:
-        """See `RaftbookClient.voters`."""
-        earlier = [] if trusted is None else [trusted]
+    async def voters(self, trusted: Voters | None, known: Sequence[Handover] = ()) -> Note:
+        """See `RaftbookClient.voters`. `known` are the handovers that lead to `trusted`."""
+
+        def vouching(answers: Answers) -> list[Voters]:
+            return [] if trusted is None else [newest_after(trusted, answers.handovers)]
+
+        question = _Question(_VOTERS, {}, lambda answers, text: [*vouching(answers), Voters.of_text(text)], trusted)
         for attempt in range(_ATTEMPTS):
             await asyncio.sleep(_PAUSE_S if attempt else 0)
-            answers, note = await self._collect("/v1/voters", {}, lambda text: [Voters.of_text(text), *earlier])
+            answers, note = await self._collect(question)
             if note is not None or len(answers.notes) < 2:
                 break
         offered = note or answers.signed_by(lambda text: [Voters.of_text(text)])
-        if trusted is not None and offered is not None and (note or _cannot_follow(trusted, offered, answers)):
-            trusted.followed_by(offered)  # It raises unless the list may follow the trusted one.
+        for newest in vouching(answers):
+            if offered is not None and (note or _cannot_follow(newest, offered, answers)):
+                newest.followed_by(offered)  # It raises unless the list may follow the trusted one.
         if note is not None:
-            return note
+            return with_chain(note, [*known, *answers.handovers])
         # Without a list, the majority is unknown. One refusal decides, unless a node has signed.
         majority = trusted.majority if trusted is not None else len(self._urls) if answers.notes else 1
         error = answers.failure(majority, self._http.authenticator.node_at)
@@ -115,39 +188,99 @@ class Collector:
             raise ProblemError(409, NotEnabledError.code, "this server signs nothing; ask a node of a newer release")
         raise error
 
-    async def _collect(
-        self,
-        path: str,
-        parameters: Mapping[str, str],
-        voters_of: Callable[[str], Iterable[Voters]],
-        least_urls: int = 1,
-    ) -> tuple[Answers, Note | None]:
-        answers = Answers(least_urls)
-        asking = {asyncio.create_task(self._ask(url, path, parameters, answers)) for url in self._urls}
-        try:
-            while asking and answers.signed_by(voters_of) is None:
-                done, asking = await asyncio.wait(asking, return_when=asyncio.FIRST_COMPLETED)
-                await asyncio.gather(*done)
-            if asking:
-                await asyncio.wait(asking, timeout=LATE_S)
-        finally:
-            for task in asking:
-                task.cancel()
-            await asyncio.gather(*asking, return_exceptions=True)
-        return answers, answers.signed_by(voters_of)
+    async def _collect(self, question: _Question) -> tuple[Answers, Note | None]:
+        relay, now = self._relay, asyncio.get_running_loop().time()
+        if relay.url in self._urls and now < relay.until:
+            answers = await self._round(question, relay.url)
+            if (note := question.signed(answers)) is not None or answers.differ:
+                return answers, note
+        answers = await self._round(question, None)
+        note = question.signed(answers)
+        if note is not None and (not answers.relays or question.signed(answers.direct()) is not None):
+            relay.url = None
+        elif note is not None:
+            helpers = Counter(url for source, url in answers.relays.items() if source in answers.notes)
+            relay.url, relay.until = helpers.most_common(1)[0][0], now + RELAY_S
+        return answers, note
 
-    async def _ask(self, url: str, path: str, parameters: Mapping[str, str], answers: Answers) -> None:
+    async def _round(self, question: _Question, relay: str | None) -> Answers:
+        """Asks all nodes, or only `relay`. If too few answer, it has those that do ask the voters."""
+        answers = Answers(question.least_urls)
+        asking: set[asyncio.Task[None]] = set()
+        fetching: set[asyncio.Task[None]] = set()
+
+        async def wait(is_enough: Callable[[], object], timeout_s: float | None = None) -> None:
+            """Also ends when all have answered."""
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    while (waiting := {task for task in asking | fetching if not task.done()}) and not is_enough():
+                        await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+
+        def is_signed() -> bool:
+            return question.signed(answers) is not None
+
+        def is_fetched() -> bool:
+            """Voters that have signed different texts are asked again, without waiting for silent addresses."""
+            return is_signed() or (answers.differ and all(task.done() for task in fetching))
+
+        try:
+            if relay is None or question.path == _VOTERS:
+                asking = {self._start(question, answers, url) for url in (self._urls if relay is None else [relay])}
+                await wait(lambda: answers.answering)
+                await wait(is_signed, SILENT_S)
+            if relay is not None or (not is_signed() and self._needs_relay(question, answers)):
+                for url in answers.answering if relay is None else [relay]:
+                    voters = _voters_to_ask(question, answers.notes.get(url))
+                    fetching |= {self._start(question, answers, url, voter) for voter in voters}
+            await wait(is_fetched if fetching else is_signed)
+            note, trusted = question.signed(answers), question.voters
+            is_new_list = question.path == _VOTERS and note and trusted and note.text != trusted.format()
+            await wait(lambda: False, NEW_LIST_S if is_new_list else LATE_S)
+        finally:
+            for task in asking | fetching:
+                task.cancel()
+            ends = await asyncio.gather(*asking, *fetching, return_exceptions=True)
+        for end in ends:
+            if isinstance(end, Exception):
+                raise end
+        return answers
+
+    def _needs_relay(self, question: _Question, answers: Answers) -> bool:
+        """Whether some node may be out of reach, and the others have not refused the request for good."""
+        majority = len(self._urls) if question.voters is None else question.voters.majority
+        is_refused = answers.refusal(majority, self._http.authenticator.node_at) is not None
+        return not is_refused and (len(self._urls) == 1 or len(answers.answering) < len(self._urls))
+
+    def _start(self, question: _Question, answers: Answers, url: str, voter: str | None = None) -> asyncio.Task[None]:
+        source, parameters = url, dict(question.parameters)
+        if voter is not None:
+            source, parameters["voter"] = f"{voter} through {url}", voter
+            answers.relays[source] = url
+        answers.asked.append(source)
+        return asyncio.create_task(self._ask(url, question.path, parameters, answers, source))
+
+    async def _ask(self, url: str, path: str, parameters: dict[str, str], answers: Answers, source: str) -> None:
         timeout_s = self._timeout_s
         try:
             async with asyncio.timeout(timeout_s):
                 answer = await self._http.request(
-                    url, "GET", path, dict(parameters), timeout_s=timeout_s, busy_timeout_s=timeout_s
+                    url, "GET", path, parameters, timeout_s=timeout_s, busy_timeout_s=timeout_s
                 )
-            answers.notes[url] = _checked(Note.parse(str(answer.document)), parameters)
+            answers.notes[source] = _checked(Note.parse(str(answer.document)), parameters)
+            answers.handovers += handovers_in(answers.notes[source])
         except TimeoutError:
-            answers.errors[url] = NoQuorumError(f"no answer within {timeout_s:g} s")
+            answers.errors[source] = NoQuorumError(f"no answer within {timeout_s:g} s")
         except RaftbookError as error:
-            answers.errors[url] = error
+            cannot_relay = isinstance(error, ProblemError) and error.members.get("field") == "voter"
+            answers.errors[source] = NoQuorumError(_CANNOT_RELAY) if cannot_relay else error
+
+
+def _voters_to_ask(question: _Question, own_answer: Note | None) -> tuple[str, ...]:
+    """The voters that must sign. For the list itself, they are those that the node has named."""
+    if question.path == _VOTERS and own_answer is not None:
+        with suppress(InvalidNoteError):
+            return Voters.of_text(own_answer.text).names
+    return () if question.voters is None else question.voters.names
 
 
 def _checked(note: Note, parameters: Mapping[str, str]) -> Note:

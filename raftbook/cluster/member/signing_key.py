@@ -49,7 +49,9 @@ def _read(disk: Disk, node_id: str) -> bytes:
             return private_key
     raise StorageError(
         f"{disk.path(SIGNING_KEY_NAME)} is damaged, or is not the signing key of {node_id}; delete it and start the "
-        "node, which then makes a new key. Afterwards publish the new list of voters with `raftbook cluster voters`"
+        "node, which then makes a new key. Afterwards publish the new list of voters with `raftbook cluster voters`. "
+        "If the other voters are no majority, the old list cannot vouch for the new one. Participants must then give "
+        "the new list to `raftbook instance start --voters`, and keep the old one for old receipts"
     )
 
 

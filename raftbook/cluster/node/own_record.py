@@ -71,7 +71,7 @@ class OwnRecord:
             if record.signing_key is not None:
                 _log.warning(
                     "this node has a new signing key, so the list of voters may change",
-                    fix="publish the output of `raftbook cluster voters`, and keep the old list for old receipts",
+                    fix="publish the output of `raftbook cluster voters`",
                 )
             with contextlib.suppress(BusyError, StorageFullError):
                 member.submit([AddNode(own.id, record.peer_address, record.api_address, signing_key=key)])

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -43,12 +43,14 @@ from raftbook.cluster.node.event_log import (
 from raftbook.cluster.node.feed_keeper import FeedKeeper
 from raftbook.cluster.node.forked_child import computed_by_child
 from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S, Freshness, latest_confirmation
+from raftbook.cluster.node.handover_keeper import HandoverKeeper
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.history_supply import HistorySupply
 from raftbook.cluster.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
 from raftbook.cluster.node.log_writer import LogWriter, Worker, WorkerThread
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
+from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.pulse import Pulse, StallMeter, milliseconds
 from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
@@ -58,12 +60,15 @@ from raftbook.cluster.replication.network.messages import (
     AppendReply,
     Binding,
     ClusterNotice,
+    HandoverNotice,
     Hello,
     HistoryPage,
     HistoryRequest,
     LogReminder,
     Message,
     PeerNetwork,
+    SigningReply,
+    SigningRequest,
     SnapshotChunk,
 )
 from raftbook.cluster.replication.network.settings import differences
@@ -79,6 +84,7 @@ from raftbook.errors import (
     StateDivergedError,
     StorageError,
 )
+from raftbook.notary.handovers import Handover
 from raftbook.records.feed import Feed
 from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.state_machine import StateMachine
@@ -109,7 +115,7 @@ FIND_LEADER_S: Final = 2.0
 class NodeService:
     """See the module's docstring. All methods belong to the node's loop."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 (one line for each part)
         self,
         config: Config,
         node_id: str,
@@ -177,6 +183,8 @@ class NodeService:
         self._transport: PeerNetwork
         self._member: Member
         self._own_record: OwnRecord
+        self._handover_keeper: HandoverKeeper
+        self.peer_signatures: PeerSignatures
         self._feed_keeper: FeedKeeper
         self.history: HistoryKeeper
         self._history_supply: HistorySupply
@@ -199,6 +207,10 @@ class NodeService:
             settings=settings or member_settings(self.config),
         )
         self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock)
+        self._handover_keeper = HandoverKeeper(
+            self.signer, self._folder, transport, self._member.state, self._writer.call
+        )
+        self.peer_signatures = PeerSignatures(transport.send)
         self._feed_keeper = FeedKeeper(
             lambda: self._member.state, events_kept=self.config.limits.feed_events_kept, run=self._run_guarded
         )
@@ -266,8 +278,10 @@ class NodeService:
                 timer.cancel()
         self._pulse.stop()
         self._snapshots.stop()
+        self.peer_signatures.stop()
         await self.history.stop()
         self._keep_nodes()
+        self._handover_keeper.store()
         self._folder.wal.record_commit()
         await self._writer.close()
 
@@ -316,6 +330,16 @@ class NodeService:
     def voters(self) -> tuple[str, ...]:
         """The newest list of voters that this node knows to be committed."""
         return self._member.raft.committed_voters
+
+    @property
+    def handovers(self) -> Iterable[Handover]:
+        """The handovers between lists of voters that this node knows."""
+        return self._handover_keeper.handovers
+
+    @property
+    def awaits_handover(self) -> bool:
+        """Whether the list of voters has just changed, and signatures of the handover are still to come."""
+        return self._handover_keeper.is_awaiting
 
     def is_fresh(self) -> bool:
         """For the handshake with a peer."""
@@ -631,6 +655,8 @@ class NodeService:
         log_refused_configuration(result)
         self._feed_keeper.executed(result)
         self.history.executed(result)
+        if self._member.state.exchange.nodes is not self._handover_keeper.table:
+            self._handover_keeper.changed(self._member.state)
 
     def applied(self, index: int) -> None:
         self._publisher.applied(index)
@@ -644,16 +670,20 @@ class NodeService:
         self._publisher.restored(watermarks)
         self._feed_keeper.restored()
         self.history.restored()
+        self._handover_keeper.restored(self._member.state)
 
     # What the transport tells. An exception in any of these halts the node: its state can no longer be trusted.
 
     def on_connected(self, peer: str, hello: Hello) -> None:
         self._member.connected(peer, hello)
         self._history_supply.connected(peer, hello)
+        self._handover_keeper.connected(peer, hello)
+        self.peer_signatures.connected(peer, hello)
         self._schedule_step()
 
     def on_disconnected(self, peer: str) -> None:
         self._member.disconnected(peer)
+        self.peer_signatures.disconnected(peer)
         self._schedule_step()
 
     def on_message(self, peer: str, message: Message) -> None:
@@ -663,6 +693,15 @@ class NodeService:
             return
         if type(message) is HistoryPage:
             self._history_supply.answered(peer, message)
+            return
+        if type(message) is SigningRequest:
+            self.peer_signatures.requested(peer, message)
+            return
+        if type(message) is SigningReply:
+            self.peer_signatures.answered(peer, message)
+            return
+        if type(message) is HandoverNotice:
+            self._handover_keeper.told(peer, message)
             return
         was_trusted = type(message) is LogReminder and self._member.raft.is_trusted
         try:
@@ -798,6 +837,7 @@ class NodeService:
             self._writer.measure()
         self._review_freshness()
         self._history_supply.review()
+        self._handover_keeper.review()
         self._connect_to_peers()
         self._own_record.tell_addresses()
         self._tell_key()

@@ -16,6 +16,7 @@ from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.feed_keeper import FeedKeeper
 from raftbook.cluster.node.known_nodes import known_nodes
+from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.errors import NotEnabledError, NotHeldError
@@ -55,12 +56,12 @@ class MemoryService:
     cluster_id = "0" * 32
     signer = Signer(NODE.id, bytes(KEY_BYTES))
     """Its key is no secret, so that runs are repeatable."""
-    earlier_cluster_ids = ()
+    earlier_cluster_ids = handovers = ()
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
     next_vote = ""
     stale_since = None
-    draining = storage_full = False
+    draining = storage_full = awaits_handover = False
     has_joined = ready = reaches_majority = True
 
     def __init__(self, config: Config, start_ns: int) -> None:
@@ -72,6 +73,7 @@ class MemoryService:
         self.history = MemoryHistory(lambda: self.state)
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
         self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
+        self.peer_signatures = PeerSignatures(lambda _peer, _message: False)
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
         """Called when commands of the user have been executed. The maker refills the book then."""

@@ -8,7 +8,9 @@ from typing import Protocol
 from prometheus_client.core import Metric
 
 from raftbook.cluster.node.known_nodes import KnownNodes
+from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
+from raftbook.notary.handovers import Handover
 from raftbook.notary.notes import Signer
 from raftbook.serving.desk.reads import Reads
 from raftbook.vocabulary.commands import Command, SessionStep
@@ -54,6 +56,12 @@ class Node(Service, Protocol):
     def node_id(self) -> str: ...
     @property
     def signer(self) -> Signer: ...
+    @property
+    def peer_signatures(self) -> PeerSignatures: ...
+    @property
+    def handovers(self) -> Iterable[Handover]: ...
+    @property
+    def awaits_handover(self) -> bool: ...
     @property
     def nodes(self) -> KnownNodes: ...
     @property

@@ -155,12 +155,12 @@ class Auditor:
             await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
 
     async def read_voters(self) -> None:
-        """Takes the venue's list of voters, if a majority of the trusted one has signed it."""
+        """Takes the venue's list of voters, if the trusted voters have handed over to it, or have signed it."""
         trusted = self._trusted()
         try:
             if self._given is not None and self.folder.voters is not None:
                 self._given.check_cluster(self.folder.voters.cluster_id, f"the folder {self.folder.path}")
-            signed = await self._client.voters(trusted)
+            signed = await self._client.voters(self.folder.signed_voters if trusted == self.folder.voters else trusted)
         except VotersChangedError as error:
             raise VenueFaultError(error.code, f"{error}, and start with --voters FILE") from error
         except (WrongClusterError, ProblemError) as error:

@@ -1,6 +1,6 @@
 """The folder of an instance. It has only what a majority of the voters has signed, and no secret.
 
-    voters       the trusted list, with its signatures
+    voters       the trusted list, with its signatures and the handovers that lead to it
     checkpoint   the newest confirmed checkpoint
     blocks       the hashes up to that checkpoint
     evidence/    why the instance has stopped; it does not start while this has files
@@ -31,6 +31,7 @@ from typing import Final, NamedTuple
 from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
 from raftbook.notary.checkpoints import Checkpoint
+from raftbook.notary.handovers import handovers_in, with_chain
 from raftbook.notary.notes import MOST_NOTE_BYTES, Note
 from raftbook.notary.voters import Voters
 from raftbook.tape.blocks import HASH_BYTES, Tree, tree_of
@@ -100,13 +101,14 @@ class _Line(NamedTuple):
 class InstanceFolder:
     """Locks the folder until `close`. Its methods raise StorageError, which names the file.
 
-    `voters` is None in a new folder, and so are `record` and `checkpoint`.
+    `voters` is None in a new folder, and so are `signed_voters`, `record` and `checkpoint`.
     """
 
     def __init__(self, path: Path) -> None:
         """Also raises VenueFaultError, if the folder has evidence."""
         self.path = path
         self.voters: Voters | None = None
+        self.signed_voters: str | None = None
         self.record: Record | None = None
         self.checkpoint: Checkpoint | None = None
         with self._using(""):
@@ -166,8 +168,9 @@ class InstanceFolder:
         with self._using("voters") as path:
             note = Note.parse(self._read_note(path))
             self.voters = Voters.of_text(note.text)
-            if len(self.voters.check(note)) != len(note.signatures):
+            if len(self.voters.check(note)) + len(handovers_in(note)) != len(note.signatures):
                 raise ValueError("it has a signature of no voter")
+            self.signed_voters = note.format()
         checkpoint = None
         if has_checkpoint:
             with self._using("checkpoint") as path:
@@ -233,9 +236,10 @@ class InstanceFolder:
             os.fsync(self._descriptor)
 
     def trust(self, signed_list: str) -> None:
-        voters = Voters.parse(signed_list)
-        self._replace("voters", voters.verified(Note.parse(signed_list)).format().encode())
-        self.voters = voters
+        voters, note = Voters.parse(signed_list), Note.parse(signed_list)
+        kept = with_chain(voters.verified(note), handovers_in(note)).format()
+        self._replace("voters", kept.encode())
+        self.voters, self.signed_voters = voters, kept
 
     def begin(self, checkpoint: Checkpoint, tree: Tree, time: int) -> None:
         """Begins a record with the tree of this checkpoint. A record that is there moves to `earlier/`."""

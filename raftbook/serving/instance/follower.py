@@ -113,6 +113,7 @@ class Follower:
         while True:
             urls = sorted(self._client.urls)
             url = urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url
+            url = self._relay() or url
             following = asyncio.create_task(self._follow(url), name="tape")
             try:
                 await asyncio.wait([following])
@@ -125,6 +126,10 @@ class Follower:
             if error is not None:
                 self._take_failure(url, error)
             await pause(failures)
+
+    def _relay(self) -> str | None:
+        """The node that fetches the signatures, while the others cannot be reached from here."""
+        return self._client._relay.url  # noqa: SLF001 (no program needs to know it)
 
     def _take_failure(self, url: str, error: BaseException) -> None:
         if not isinstance(error, RaftbookError | TimeoutError):
@@ -196,7 +201,10 @@ class Follower:
         """Follows the tape from these books until a majority of the voters has had the same. Then it serves them."""
         first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
         books = Books(first)
-        asking = (self._witness(other, books.index) for other in self._client.urls)
+        if (relay := self._relay()) is None:
+            asking = [self._witness(other, books.index) for other in self._client.urls]
+        else:
+            asking = [self._witness(relay, books.index, voter=voter) for voter in voters.names]
         books.witnesses = {voter: witness for seen in await asyncio.gather(*asking) for voter, witness in seen.items()}
         books.hear_witnesses(books.index)
         while len(books.agree) < voters.majority:
@@ -217,11 +225,12 @@ class Follower:
         _log.info("books taken", url=url, log_index=books.index, same_at=sorted(books.agree))
         return books
 
-    async def _witness(self, url: str, at_least: int) -> dict[str, Witness]:
+    async def _witness(self, url: str, at_least: int, **whose: str) -> dict[str, Witness]:
         """Maps each voter that has signed this node's answer to what it has signed. Empty without such an answer."""
         with suppress(RaftbookError, TimeoutError, KeyError, ValueError):
             async with asyncio.timeout(WITNESS_S):
-                answer = await self._client.at(url).get("/v1/checkpoint", {"books": "true", "at_least": str(at_least)})
+                asked = {"books": "true", "at_least": str(at_least), **whose}
+                answer = await self._client.at(url).get("/v1/checkpoint", asked)
             signed, voters = Checkpoint.parse(str(answer.document)), self._voters()
             witness = Witness(int(signed.extensions["log_index"]), signed.extensions["books"])
             if signed.cluster_id == voters.cluster_id and witness.log_index >= at_least:

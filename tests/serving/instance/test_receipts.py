@@ -114,8 +114,10 @@ async def test_a_receipt_needs_a_majority(venue, client):
     venue.enter(*TRADE)
     _, second, third = venue.listeners.values()
     third.cut(refuse=True)
+    venue.leader.disconnect("n3")
     assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n1", "n2")
     second.cut(refuse=True)
+    venue.leader.disconnect("n2")
     with pytest.raises(NoQuorumError):
         await client.fill_receipt(1)
 

@@ -111,6 +111,7 @@ async def test_without_a_majority_the_books_are_stale_after_ten_seconds(venue):
     for url, listener in venue.listeners.items():
         if url != instance.source:
             listener.cut(refuse=True)
+    venue.leader.disconnect("n2", "n3")
     await asyncio.sleep(8)
     assert (await instance.status())["status"] == "confirmed"
     await asyncio.sleep(3)

@@ -20,7 +20,7 @@ from msgspec import Meta
 from raftbook.errors import ProtocolError
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
-PROTOCOL_VERSION: Final = 9
+PROTOCOL_VERSION: Final = 10
 """The newest version that this release speaks. Raise it with every change of a message or of the frame.
 
 | version | adds |
@@ -31,6 +31,7 @@ PROTOCOL_VERSION: Final = 9
 | 7 | `HistoryRequest`, `HistoryPage` |
 | 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
 | 9 | `Settings`, after the `ClusterNotice` of the handshake |
+| 10 | `SigningRequest`, `SigningReply`, `HandoverNotice` |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -44,11 +45,13 @@ RELEASE_VERSION: Final = 6
 HISTORY_VERSION: Final = 7
 CLUSTER_ID_VERSION: Final = 8
 SETTINGS_VERSION: Final = 9
+SIGNING_VERSION: Final = 10
 SETTINGS_LEVEL: Final = 5
 """Every release that knows this feature level tells its settings."""
 
 CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
 MOST_EARLIER_IDS: Final = 16
+MOST_QUERY_LENGTH: Final = 1_024
 
 Natural = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Positive = Annotated[int, Meta(ge=1, le=2**63 - 1)]
@@ -59,6 +62,8 @@ Origin = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9.
 Digest = Annotated[bytes, Meta(min_length=32, max_length=32)]
 HexDigest = Annotated[str, Meta(max_length=64, pattern=r"^([0-9a-f]{64})?\Z")]
 SettingText = Annotated[str, Meta(pattern=r"^[ -~]{1,64}\Z")]
+HeaderText = Annotated[str, Meta(pattern=r"^[ -~]{1,128}\Z")]
+NoteBytes = Annotated[bytes, Meta(max_length=64 * 1024)]
 Role = Literal["leader", "follower", "candidate", "learner", "observer"]
 
 
@@ -275,6 +280,43 @@ class Settings(_Array, frozen=True, tag=20):
     values: Annotated[tuple[tuple[SettingText, SettingText], ...], Meta(max_length=24)] = ()
 
 
+class SigningQuestion(_Array, frozen=True):
+    """A client's GET of a signed note. The sender has checked its key. Without keys, `key_id` is empty."""
+
+    path: Annotated[str, Meta(max_length=64)]
+    query: Annotated[str, Meta(max_length=MOST_QUERY_LENGTH)]
+    address: Annotated[str, Meta(max_length=64)]
+    key_id: Annotated[str, Meta(max_length=64)]
+
+
+class SigningAnswer(_Array, frozen=True):
+    """The answer in HTTP: a note with the sender's signature, or a problem."""
+
+    status: Annotated[int, Meta(ge=200, le=599)]
+    headers: Annotated[tuple[tuple[HeaderText, HeaderText], ...], Meta(max_length=8)]
+    body: NoteBytes
+
+
+class SigningRequest(_Array, frozen=True, tag=21):
+    """Asks the receiver to answer a client of the sender (cluster/node/peer_signatures.py). Since version 10."""
+
+    request_id: Positive
+    question: SigningQuestion
+
+
+class SigningReply(_Array, frozen=True, tag=22):
+    """Without an `answer`, the sender takes no such request at the moment."""
+
+    request_id: Positive
+    answer: SigningAnswer | None
+
+
+class HandoverNotice(_Array, frozen=True, tag=23):
+    """A handover between two lists of voters, with the signatures that the sender has. Since version 10."""
+
+    note: NoteBytes
+
+
 Handshake = Hello | ClusterNotice | Settings | Refusal
 Message = (
     AppendEntries
@@ -294,6 +336,9 @@ Message = (
     | HistoryPage
     | ClusterNotice
     | LogReminder
+    | SigningRequest
+    | SigningReply
+    | HandoverNotice
 )
 
 

@@ -36,6 +36,7 @@ from raftbook.serving.doors.v1.http.order_reads import OrderReadHandlers
 from raftbook.serving.doors.v1.page import page_routes
 from raftbook.serving.doors.v1.signed.notes import VoterHandlers
 from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
+from raftbook.serving.doors.v1.signed.relay import Relay
 from raftbook.serving.doors.v1.signed.tape import TapeHandlers
 from raftbook.serving.doors.v1.stream.session import Stream
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
@@ -62,7 +63,7 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     endpoints = [
         *command_routes(desk),
         *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
-        *routes_of(VoterHandlers(desk, service), TapeHandlers(desk, service), ReceiptHandlers(desk, service)),
+        *Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers))).routes,
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]

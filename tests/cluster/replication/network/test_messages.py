@@ -16,6 +16,7 @@ from raftbook.cluster.replication.network.messages import (
     Binding,
     ClusterNotice,
     CommitNotice,
+    HandoverNotice,
     Handshake,
     Hello,
     IntakeDelta,
@@ -26,6 +27,10 @@ from raftbook.cluster.replication.network.messages import (
     Refusal,
     Release,
     Settings,
+    SigningAnswer,
+    SigningQuestion,
+    SigningReply,
+    SigningRequest,
     SnapshotChunk,
     SnapshotReply,
     TermNotice,
@@ -46,6 +51,13 @@ NODE_IDS = st.from_regex(r"[A-Za-z0-9._:\-]{1,36}", fullmatch=True)
 RUNS = st.builds(RawRunMessage, NODE_IDS, POSITIVES, st.lists(BYTES, min_size=1, max_size=4).map(tuple))
 CLUSTER_IDS = st.binary(min_size=16, max_size=16).map(bytes.hex)
 MESSAGES = st.one_of(
+    st.builds(SigningRequest, POSITIVES, st.builds(SigningQuestion, *[st.text(max_size=20)] * 4)),
+    st.builds(
+        SigningReply,
+        POSITIVES,
+        st.none() | st.builds(SigningAnswer, st.integers(200, 599), st.just((("Retry-After", "1"),)), BYTES),
+    ),
+    st.builds(HandoverNotice, BYTES),
     st.builds(
         AppendEntries,
         NATURALS,
@@ -114,7 +126,7 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 def test_tags_are_part_of_the_protocol() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == list(range(1, 21))
+    assert tags == [*range(1, 20), 21, 22, 23, 20]
 
 
 @given(st.binary(max_size=200))

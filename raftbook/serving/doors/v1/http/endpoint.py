@@ -216,9 +216,13 @@ def declarations_of(handler: object) -> tuple[Endpoint, ...]:
 
 
 def routes_of(*handlers: object) -> list[EndpointRoute]:
-    """The routes of all handlers in the classes of `handlers`, in the order of the source."""
+    return [EndpointRoute(declared, handler) for declared, handler in handlers_of(*handlers)]
+
+
+def handlers_of(*handlers: object) -> list[tuple[Endpoint, Handler]]:
+    """All handlers in the classes of `handlers` with their declarations, in the order of the source."""
     return [
-        EndpointRoute(declared, getattr(one, name))
+        (declared, getattr(one, name))
         for one in handlers
         for name, function in vars(type(one)).items()
         for declared in declarations_of(function)

@@ -14,7 +14,8 @@ from raftbook.basics.near_names import check_symbol
 from raftbook.errors import InvalidNoteError, NotReadyError, ProblemError, VenueFaultError
 from raftbook.formats.json import Json
 from raftbook.notary.checkpoints import Checkpoint
-from raftbook.notary.notes import MOST_NOTE_BYTES
+from raftbook.notary.handovers import handovers_in, with_chain
+from raftbook.notary.notes import MOST_NOTE_BYTES, Note
 from raftbook.serving.doors.v1.group.endpoints import GroupHandlers
 from raftbook.serving.doors.v1.http.accounts import AccountHandlers
 from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
@@ -133,9 +134,13 @@ class InstanceHandlers(ForwardingHandlers):
     async def _signed(self, request: Request, _: Query) -> Response:
         """A node signs alone. Here the answer has the signatures of a majority."""
         client, parameters = self._venue.client, dict(request.query_params)
+        if "voter" in parameters:
+            malformed("voter", "an instance answers with the signatures of a majority; leave it out")
         if request.url.path == "/v1/receipts/balance" and "before" not in parameters:
             parameters["before"] = str(await client.log_time())
         note = await client.signed(request.url.path, parameters, self._auditor.voters)
+        if request.url.path == "/v1/voters":
+            note = with_chain(Note.parse(note), handovers_in(self._auditor.folder.signed_voters or note)).format()
         return Response(note, media_type=TEXT)
 
     async def _refuse(self, _: Request, __: Query) -> HttpAnswer:

@@ -9,27 +9,38 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.errors import NotEnabledError, NotReadyError
-from raftbook.notary.notes import Verifier
+from raftbook.notary.handovers import with_chain
+from raftbook.notary.notes import Note
 from raftbook.notary.voters import Voters
 from raftbook.queries.venue import feature_level_of, voters_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, read_endpoint
 from raftbook.serving.doors.v1.http.problem_codes import Codes, merged
-from raftbook.serving.doors.v1.reading.query import Query, settle_read
+from raftbook.serving.doors.v1.reading.query import PATH_PARAMETERS, Parameter, Query, settle_read
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
 from raftbook.vocabulary.types import SIGNING_LEVEL
 
 TEXT: Final = "text/plain"
 KEYS_WAIT_S: Final = 2.0
-"""How long the list waits for the key of a voter that is connected. A node enters its key soon after it is ready."""
+"""How long the list waits for the key of a voter that is connected, and for the signatures of a handover."""
 _LOOK_AGAIN_S: Final = 0.05
+VOTER: Final = Parameter(
+    "voter",
+    PATH_PARAMETERS["node_id"].schema,
+    "The id of the voter that is to sign. This node fetches its note, so one address is enough. Default: this node.",
+    expectation="the id of a voter, such as n2",
+)
 
 
-def signed_endpoint(path: str, *, problems: Codes | None = None, **declared: Any) -> Endpoint:
+def signed_endpoint(
+    path: str, *, query: tuple[Parameter, ...] = (), problems: Codes | None = None, **declared: Any
+) -> Endpoint:
     """Declares a read whose answer is a signed note."""
-    problems = merged({409: (NotEnabledError.code,)}, problems or {})
-    return read_endpoint(path, str, problems=problems, tag="Signed notes", media_types=(TEXT,), **declared)
+    problems = merged({404: ("unknown_node",), 409: (NotEnabledError.code,)}, problems or {})
+    return read_endpoint(
+        path, str, query=(*query, VOTER), problems=problems, tag="Signed notes", media_types=(TEXT,), **declared
+    )
 
 
 class SigningHandlers(Handlers):
@@ -47,8 +58,11 @@ class SigningHandlers(Handlers):
 
     def sign(self, text: str, log_index: int | None = None) -> Response:
         """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
+        return self._answer(self._service.signer.sign(text), log_index)
+
+    def _answer(self, note: Note, log_index: int | None = None) -> Response:
         headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
-        return Response(self._service.signer.sign(text).format(), media_type=TEXT, headers=headers)
+        return Response(note.format(), media_type=TEXT, headers=headers)
 
     def _voters(self) -> Voters:
         state, cluster_id = self._reads.state, self._service.cluster_id
@@ -61,9 +75,7 @@ class SigningHandlers(Handlers):
         version, keys = voters_of(state)
         if level < SIGNING_LEVEL or cluster_id is None or not keys:
             raise NotReadyError("this node does not know the voters of its cluster yet; try again, or use another node")
-        verifiers = tuple(Verifier.of_node(name, key) for name, key in keys.items() if key is not None)
-        keyless = tuple(name for name, key in keys.items() if key is None)
-        return Voters(cluster_id, version, verifiers, keyless)
+        return Voters.of_keys(cluster_id, version, keys)
 
 
 class VoterHandlers(SigningHandlers):
@@ -72,10 +84,11 @@ class VoterHandlers(SigningHandlers):
         """The list of the voters and their public keys, signed by this node.
 
         Receipts are checked against this list. `raftbook cluster voters` collects the signatures of a majority.
+        Each line `— raftbook/handover` links a list to the one before it.
         """
         voters = await self.settle(query)
         give_up_at = asyncio.get_running_loop().time() + min(KEYS_WAIT_S, query["wait_s"])
-        while self._expects_key(voters) and asyncio.get_running_loop().time() < give_up_at:
+        while self._expects_more(voters) and asyncio.get_running_loop().time() < give_up_at:
             await asyncio.sleep(_LOOK_AGAIN_S)
             voters = self._voters()
         if len(voters.verifiers) < voters.majority:
@@ -83,11 +96,11 @@ class VoterHandlers(SigningHandlers):
                 f"the voters {', '.join(voters.keyless)} have not entered their signing keys, so no majority can sign; "
                 "start them, or remove them with `raftbook cluster remove-node`"
             )
-        return self.sign(voters.format())
+        return self._answer(with_chain(self._service.signer.sign(voters.format()), self._service.handovers))
 
-    def _expects_key(self, voters: Voters) -> bool:
-        """Whether a connected voter has no key in the list, or this node has an old one."""
+    def _expects_more(self, voters: Voters) -> bool:
+        """Whether a connected voter has no key in the list, this node has an old one, or a handover is under way."""
         own = self._service.signer.verifier
-        if own.name in voters.names and own not in voters.verifiers:
+        if self._service.awaits_handover or (own.name in voters.names and own not in voters.verifiers):
             return True
         return any(name in self._service.status().connected_peers for name in voters.keyless)

@@ -1,4 +1,5 @@
 // The receipt of a fill: asks every node that the page knows, and saves the text that a majority of the voters has signed.
+// If they are too few, as behind a proxy, the node in use fetches the notes of the voters.
 
 import { messageOf } from "../basics/checks.js";
 import { save } from "../basics/csv.js";
@@ -10,11 +11,15 @@ export async function saveReceipt(api, nodes, account, tradeId) {
   const instead = `Use "raftbook receipt fill ${tradeId} --account ${account}".`;
   try {
     const voters = await keysOf((await api.get("/v1/voters")).document, instead);
-    const answers = await Promise.allSettled(nodes.all.map((node) => api.getFrom(node, `/v1/receipts/fill?account=${encodeURIComponent(account)}&trade_id=${tradeId}`)));
-    const notes = answers.filter((answer) => answer.status === "fulfilled").map(({ value }) => value.document);
-    if (notes.length === 0) throw answers.find((answer) => answer.status === "rejected")?.reason;
-    const { text, lines } = await mostSigned(notes, voters);
     const majority = Math.floor(voters.size / 2) + 1;
+    const query = `account=${encodeURIComponent(account)}&trade_id=${tradeId}`;
+    const answers = await Promise.allSettled(nodes.all.map((node) => api.getFrom(node, `/v1/receipts/fill?${query}`)));
+    const notes = () => answers.filter((answer) => answer.status === "fulfilled").map(({ value }) => value.document);
+    if (notes().length === 0 || (await mostSigned(notes(), voters)).lines.length < majority) {
+      answers.push(...(await Promise.allSettled([...voters.keys()].map((id) => api.get(`/v1/receipts/fill?${query}&voter=${encodeURIComponent(id)}`)))));
+    }
+    if (notes().length === 0) throw answers.find((answer) => answer.status === "rejected")?.reason;
+    const { text, lines } = await mostSigned(notes(), voters);
     if (lines.length < majority) throw new Error(`It needs the signatures of ${majority} voters, but this page got ${lines.length}. ${instead}`);
     save(`receipt-${account}-${tradeId}.txt`, [`${text}\n${lines.sort().join("\n")}\n`], "text/plain");
   } catch (error) {

@@ -1,0 +1,196 @@
+"""Signs a handover whenever the log changes the list of voters, and collects the signatures of the other nodes.
+
+A node signs only a change that it has executed itself. All nodes then write the same text, since it follows from the
+log. They tell each other the signatures, and all that they have when they connect. So a new node
+gets the whole chain, and the replicated state needs none of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+from structlog import get_logger
+
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello, PeerTransport
+from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.engine.nodes import keys_of_voters, voters_version
+from raftbook.errors import InvalidNoteError, StorageFullError
+from raftbook.notary.handovers import MOST_HANDOVERS, End, Handover, chain_to, handover_text
+from raftbook.notary.notes import Note, Signer
+from raftbook.notary.voters import Voters
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.records import NodeRecord
+
+_log = get_logger()
+
+HANDOVERS_NAME: Final = "handovers.json"
+_NEW_NAME: Final = f"{HANDOVERS_NAME}.new"
+MOST_KEPT: Final = 2 * MOST_HANDOVERS
+AWAITED_S: Final = 10.0
+"""How long the signatures of a handover may take. Then the node logs a warning."""
+
+_Table = Mapping[str, NodeRecord]
+
+
+def _can_sign(table: _Table) -> bool:
+    """Whether a majority of the voters has a key. Other lists are never published, so the chain skips them."""
+    keys = keys_of_voters(table.values()).values()
+    return 2 * sum(key is not None for key in keys) > len(keys)
+
+
+def _list_of(table: _Table, cluster_id: str) -> Voters:
+    return Voters.of_keys(cluster_id, voters_version(table.values()), keys_of_voters(table.values()))
+
+
+class HandoverKeeper:
+    """All methods belong to the node's loop. `on_disk` runs a function where the node writes its files."""
+
+    def __init__(
+        self,
+        signer: Signer,
+        folder: StorageFolder,
+        transport: PeerTransport,
+        state: StateMachine,
+        on_disk: Callable[[Callable[[], None]], None],
+    ) -> None:
+        self._signer, self._folder, self._transport, self._on_disk = signer, folder, transport, on_disk
+        self._by_text = {handover.note.text: handover for handover in _read(folder.disk)}
+        self._is_stored = True
+        self._able: set[str] = set()
+        """Peers whose release knows handovers."""
+        self._awaited: dict[str, float] = {}
+        """The texts that lack signatures, each with the loop's time at which this node executed its change."""
+        self.restored(state)
+
+    @property
+    def handovers(self) -> Iterable[Handover]:
+        """Also those that lack signatures."""
+        return self._by_text.values()
+
+    @property
+    def is_awaiting(self) -> bool:
+        """Whether the list has just changed, and signatures of the handover are still to come."""
+        return bool(self._awaited)
+
+    def restored(self, state: StateMachine) -> None:
+        """Begins with the nodes of a snapshot. This node has not seen the changes before it."""
+        self.table: _Table = state.exchange.nodes
+        """The nodes that it has seen last. Call `changed` after each entry that replaces them."""
+        self._signing_table = self.table if _can_sign(self.table) else None
+
+    def changed(self, state: StateMachine) -> None:
+        exchange, binding, before = state.exchange, self._folder.binding, self._signing_table
+        self.table = exchange.nodes
+        if not _can_sign(self.table):
+            return
+        self._signing_table = self.table
+        cluster_id = state.cluster_id if binding is None else binding.cluster_id
+        is_of_earlier_cluster = binding is not None and binding.is_recovered and state.index <= binding.since_index
+        if before is None or cluster_id is None or is_of_earlier_cluster:
+            return
+        old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
+        if old.version < new.version:
+            text = handover_text(old, new, End(exchange.time, state.index, exchange.journal.last_trade_id))
+            self._awaited[text] = asyncio.get_running_loop().time()
+            self._take(self._signer.sign(text))
+
+    def connected(self, peer: str, hello: Hello) -> None:
+        if hello.protocol_version < SIGNING_VERSION:
+            self._able.discard(peer)
+            return
+        self._able.add(peer)
+        for handover in self.handovers:
+            self._tell(handover, (peer,))
+
+    def told(self, peer: str, notice: HandoverNotice) -> None:
+        try:
+            self._take(Note.parse(notice.note))
+        except InvalidNoteError as error:
+            _log.warning("a peer has sent a handover that is not valid", peer=peer, problem=str(error))
+
+    def _take(self, note: Note) -> None:
+        known, is_executed = self._by_text.get(note.text), note.text in self._awaited
+        merged = note if known is None else known.note.merged(note)
+        handover = known if known is not None and merged == known.note else Handover.of(merged)
+        if handover.is_complete:
+            self._awaited.pop(note.text, None)
+        if handover == known:
+            return
+        self._by_text[note.text] = handover
+        if known is not None or is_executed:  # Not what it hears for the first time: that may be what it has dropped.
+            self._tell(handover, tuple(peer for peer in self._transport.connected if peer in self._able))
+        if len(self._by_text) > MOST_KEPT:
+            self._drop_one()
+        self._is_stored = False
+
+    def _drop_one(self) -> None:
+        """Drops the oldest that the current list does not carry, so that false ones cannot push the chain out."""
+        table, binding = self._signing_table, self._folder.binding
+        chain = (
+            [] if table is None or binding is None else chain_to(_list_of(table, binding.cluster_id), self.handovers)
+        )
+        needed = {*(handover.note.text for handover in chain[:MOST_HANDOVERS]), *self._awaited}
+        text = min(self._by_text, key=lambda text: (text in needed, self._by_text[text].end))
+        del self._by_text[text]
+        self._awaited.pop(text, None)
+
+    def store(self) -> None:
+        """Writes the file if anything is new. After a crash, the log and the peers bring back what it lacks."""
+        if not self._is_stored:
+            self._is_stored = True
+            self._on_disk(
+                partial(_write, self._folder.disk, [one.note for one in self.handovers if one.note.signatures])
+            )
+
+    def _tell(self, handover: Handover, peers: tuple[str, ...]) -> None:
+        if handover.note.signatures:
+            self._transport.send_many(peers, HandoverNotice(handover.note.format().encode()))
+
+    def review(self) -> None:
+        """Call this now and then. It stores the handovers, and warns of one that has not got its signatures."""
+        self.store()
+        for text, since in list(self._awaited.items()):
+            if asyncio.get_running_loop().time() - since > AWAITED_S:
+                del self._awaited[text]
+                old, new = self._by_text[text][:2]
+                if old.names != new.names or not {*old.verifiers} <= {*new.verifiers}:  # More than a first key.
+                    _log.warning(
+                        "too few voters have signed the handover to a new list of voters",
+                        old_version=old.version,
+                        new_version=new.version,
+                        fix="start or upgrade the voters of both lists. If they are lost, publish the output of "
+                        "`raftbook cluster voters` beside the old list: participants need the old one for old "
+                        "receipts, and may need the new one for `raftbook instance start --voters`",
+                    )
+
+
+def _read(disk: Disk) -> list[Handover]:
+    if HANDOVERS_NAME not in disk.names():
+        return []
+    try:
+        return [Handover.of(Note.parse(one)) for one in msgspec.json.decode(disk.read(HANDOVERS_NAME), type=list[str])]
+    except (ValueError, InvalidNoteError) as error:
+        _log.warning(
+            "a file is damaged; the peers send its content again",
+            path=str(disk.path(HANDOVERS_NAME)),
+            problem=str(error),
+        )
+        return []
+
+
+def _write(disk: Disk, notes: list[Note]) -> None:
+    """Replaces the file. On a full disk the old one stays, and the peers send the rest after a restart."""
+    if _NEW_NAME in disk.names():
+        disk.remove(_NEW_NAME)
+    with suppress(StorageFullError):
+        disk.create(_NEW_NAME)
+        disk.append(_NEW_NAME, msgspec.json.encode([note.format() for note in notes]))
+        disk.sync(_NEW_NAME)
+        disk.rename(_NEW_NAME, HANDOVERS_NAME)
+        disk.sync_directory()

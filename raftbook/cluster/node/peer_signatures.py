@@ -1,0 +1,103 @@
+"""Asks another node to sign something for a client, and answers such requests.
+
+The other node answers as if the client had asked it: it looks up the key, and writes the text from its own state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Final
+
+from raftbook.cluster.replication.network.messages import (
+    SIGNING_VERSION,
+    Hello,
+    Message,
+    SigningAnswer,
+    SigningQuestion,
+    SigningReply,
+    SigningRequest,
+)
+from raftbook.errors import BusyError, NoQuorumError
+
+MOST_OF_A_CLIENT: Final = 64
+MOST_AT_ONCE: Final = 4_096
+"""How many requests a node works on, for one client and for all. The client of a further one gets `busy`."""
+
+
+class PeerSignatures:
+    """All methods belong to the node's loop. The door sets `answer`, which must not raise."""
+
+    def __init__(self, send: Callable[[str, Message], bool]) -> None:
+        self.answer: Callable[[SigningQuestion], Awaitable[SigningAnswer]] | None = None
+        self._send = send
+        self._versions: dict[str, int] = {}
+        """The protocol version of each connected peer."""
+        self._ids = count(1)
+        self._waiting: dict[tuple[str, int], asyncio.Future[SigningAnswer | None]] = {}
+        self._answering: set[asyncio.Task[None]] = set()
+        self._of_clients: Counter[str] = Counter()
+
+    def connected(self, peer: str, hello: Hello) -> None:
+        self._versions[peer] = hello.protocol_version
+
+    def disconnected(self, peer: str) -> None:
+        self._versions.pop(peer, None)
+        for (asked, _), waiting in self._waiting.items():
+            if asked == peer:
+                waiting.cancel()
+
+    def stop(self) -> None:
+        self.answer = None
+        for task in self._answering:
+            task.cancel()
+
+    async def ask(self, peer: str, question: SigningQuestion, *, timeout_s: float) -> SigningAnswer:
+        """Raises NoQuorumError if the peer does not answer, and BusyError if it takes no more requests."""
+        if self._versions.get(peer, SIGNING_VERSION) < SIGNING_VERSION:
+            raise NoQuorumError(f"{peer} runs an older release, which signs only at its own address; ask it there")
+        request = SigningRequest(next(self._ids), question)
+        if peer not in self._versions or not self._send(peer, request):
+            raise NoQuorumError(f"this node is not connected to {peer}; try again, or ask another voter")
+        waiting: asyncio.Future[SigningAnswer | None] = asyncio.get_running_loop().create_future()
+        self._waiting[peer, request.request_id] = waiting
+        try:
+            await asyncio.wait([waiting], timeout=timeout_s)
+        finally:
+            del self._waiting[peer, request.request_id]
+        if not waiting.done() or waiting.cancelled():
+            raise NoQuorumError(f"{peer} has not answered this node; try again, or ask another voter")
+        if (answer := waiting.result()) is None:
+            raise BusyError(f"{peer} takes no more requests for signatures at the moment; try again", 1.0)
+        return answer
+
+    def answered(self, peer: str, reply: SigningReply) -> None:
+        waiting = self._waiting.get((peer, reply.request_id))
+        if waiting is not None and not waiting.done():
+            waiting.set_result(reply.answer)
+
+    def requested(self, peer: str, request: SigningRequest) -> None:
+        client = request.question.key_id or request.question.address
+        if self.answer is None or len(self._answering) >= MOST_AT_ONCE or self._of_clients[client] >= MOST_OF_A_CLIENT:
+            self._send(peer, SigningReply(request.request_id, None))
+            return
+        self._of_clients[client] += 1
+        task = asyncio.create_task(self._reply(peer, request, client, self.answer))
+        self._answering.add(task)
+        task.add_done_callback(self._answering.discard)
+
+    async def _reply(
+        self,
+        peer: str,
+        request: SigningRequest,
+        client: str,
+        answer: Callable[[SigningQuestion], Awaitable[SigningAnswer]],
+    ) -> None:
+        try:
+            self._send(peer, SigningReply(request.request_id, await answer(request.question)))
+        finally:
+            self._of_clients[client] -= 1
+            if not self._of_clients[client]:
+                del self._of_clients[client]

@@ -1,0 +1,124 @@
+"""The chain of voter lists leads forward and back, and gives removed voters no say in what came later."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from itertools import pairwise
+
+import pytest
+
+from raftbook.errors import InvalidNoteError, VotersChangedError
+from raftbook.notary.handovers import End, Handover, chain_to, handover_text, handovers_in, newest_after, with_chain
+from raftbook.notary.notes import MOST_NOTE_BYTES, Note
+from raftbook.notary.receipts import balance_text, check_receipt, fill_text
+from raftbook.notary.voters import Voters
+from tests.support.signers import CLUSTER_ID, signed, voters
+
+pytestmark = pytest.mark.quick
+
+FIRST, SECOND, THIRD = voters("a b c", 1), voters("a d e", 2), voters("d f g", 3)
+
+
+def handover(old, new, signers, end=(100, 10, 5)):
+    return Handover.of(signed(handover_text(old, new, End(*end)), signers))
+
+
+CHAIN = [handover(FIRST, SECOND, "a b d"), handover(SECOND, THIRD, "d e f", (200, 20, 9))]
+
+
+def published(handovers=CHAIN):
+    return with_chain(signed(THIRD.format(), "f g"), handovers).format()
+
+
+def fill(signers, *, timestamp=100, log_index=10, trade_id=5):
+    fields = {"timestamp": timestamp, "log_index": log_index, "trade_id": trade_id}
+    return signed(fill_text(CLUSTER_ID, [fields]), signers).format()
+
+
+def test_the_text_of_a_handover_is_frozen():
+    head = "raftbook-handover-v1\ntimestamp 100\nlog_index 10\ntrade_id 5\n"
+    assert CHAIN[0].note.text == head + FIRST.format() + SECOND.format()
+
+
+def test_a_list_with_its_chain_is_an_ordinary_note():
+    note = Note.parse(published())
+    assert Voters.parse(published()).check(note) == ("f", "g")
+    assert handovers_in(published()) == CHAIN[::-1]
+    assert b64decode(published().split()[-1]).decode() == CHAIN[0].note.format()
+    assert handovers_in(THIRD.format()) == []
+
+
+def test_the_chain_leads_from_any_of_its_lists_to_the_newest():
+    assert [newest_after(one, CHAIN) for one in (FIRST, SECOND, THIRD)] == [THIRD] * 3
+    assert newest_after(FIRST, CHAIN[1:]) == FIRST
+    assert newest_after(voters("a b x", 1), CHAIN) == voters("a b x", 1)
+
+
+@pytest.mark.parametrize("signers", ["a d e", "a b c", "b d", "b x d y"])
+def test_a_handover_needs_a_majority_of_both_lists(signers):
+    weak = handover(FIRST, SECOND, signers)
+    assert (weak.is_complete, chain_to(SECOND, [weak])) == (False, [])
+    carried = with_chain(signed(SECOND.format(), "a d"), [weak._replace(is_complete=True)])
+    assert (len(carried.signatures), handovers_in(carried)) == (3, [])
+
+
+@pytest.mark.parametrize(
+    "new", [FIRST, voters("a d e", 0), voters("a d e", 2, "f" * 32)], ids=["same", "older", "foreign"]
+)
+def test_a_handover_leads_only_to_a_later_list_of_the_same_cluster(new):
+    with pytest.raises(InvalidNoteError, match="a later list of the same cluster"):
+        handover(FIRST, new, "a b c d e")
+
+
+def test_removed_voters_that_hand_over_a_second_time_lead_nowhere():
+    rival = handover(FIRST, voters("b c", 9), "b c")
+    with pytest.raises(VotersChangedError, match="2 different lists"):
+        newest_after(FIRST, [rival, *CHAIN])
+    assert newest_after(SECOND, [rival, *CHAIN]) == THIRD
+
+
+def test_an_old_receipt_is_valid_by_the_newest_list():
+    assert check_receipt(fill("b c"), published()).signers == ("b", "c")
+    assert check_receipt(fill("a e", timestamp=200, log_index=20, trade_id=9), published()).signers == ("a", "e")
+    assert check_receipt(signed(balance_text(CLUSTER_ID, "ann", 100, {}), "b c").format(), published())
+    for without_first in (THIRD.format(), published(CHAIN[1:]), published(CHAIN[:1])):
+        with pytest.raises(InvalidNoteError, match="try the list of its time"):
+            check_receipt(fill("b c"), without_first)
+
+
+def test_voters_of_different_lists_are_no_majority():
+    with pytest.raises(InvalidNoteError, match="only f signed it"):
+        check_receipt(fill("b e f"), published())
+
+
+@pytest.mark.parametrize(
+    "receipt",
+    [
+        fill("b c", timestamp=101),
+        fill("b c", log_index=11),
+        fill("b c", trade_id=6),
+        fill("b c", timestamp="1e9"),
+        signed(fill_text(CLUSTER_ID, [{"timestamp": 101}, {"timestamp": 1}]), "b c").format(),
+        signed(fill_text(CLUSTER_ID, [{"price": 1}]), "b c").format(),
+        signed(balance_text(CLUSTER_ID, "ann", 101, {}), "b c").format(),
+    ],
+    ids=["time", "log index", "trade", "no number", "one of two fills", "no time", "balance"],
+)
+def test_removed_voters_cannot_sign_for_a_later_time(receipt):
+    with pytest.raises(InvalidNoteError, match="were replaced at log index 10"):
+        check_receipt(receipt, published())
+
+
+def test_removed_voters_cannot_move_the_end_of_their_list_beyond_that_of_a_later_one():
+    longer = handover(FIRST, SECOND, "a b e", (999, 99, 99))
+    with pytest.raises(InvalidNoteError, match="a later time"):
+        check_receipt(fill("b c", timestamp=201), published([longer, CHAIN[1]]))
+
+
+def test_a_long_chain_loses_its_oldest_handovers():
+    lists = [voters("a b c", version) for version in range(60)]
+    chain = [handover(old, new, "a b c") for old, new in pairwise(lists)]
+    note = with_chain(signed(lists[-1].format(), "a b c"), chain).format()
+    kept = handovers_in(note)
+    assert (len(note.encode()) <= MOST_NOTE_BYTES, 40 <= len(kept) < 59) == (True, True)
+    assert kept == chain[::-1][: len(kept)]

@@ -1,0 +1,172 @@
+"""One address is enough: the node there fetches the signatures of the voters, and is not trusted."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from starlette.responses import JSONResponse
+
+from raftbook.cluster.node import peer_signatures
+from raftbook.cluster.replication.network.messages import SIGNING_VERSION
+from raftbook.errors import NoQuorumError
+from raftbook.notary.notes import Note
+from raftbook.notary.receipts import check_receipt
+from raftbook.vocabulary.commands import RevokeKey
+from tests.serving.instance.conftest import refusal
+from tests.serving.instance.test_lies import answer_for_all, assert_sound, assert_stalled
+from tests.support.keyed_venue import ALICE
+
+pytestmark = pytest.mark.quick
+
+TRADE = ("bob sell 1 ACME @ 100 id=s", "alice buy 1 ACME @ 100 id=b")
+FILL = ("/v1/receipts/fill", {"trade_id": "1", "voter": "n2"})
+
+
+def hide_others(venue, *, silently=False):
+    """Returns the URL of n1, and a list of the requests that the silent addresses get."""
+    public, *inner = venue.listeners
+    asked = []
+
+    async def silent(scope, receive, _send):
+        asked.append(scope["path"])
+        while not (await receive())["type"].endswith(".disconnect"):
+            pass
+
+    for url in inner:
+        if silently:
+            venue.apps[url] = silent
+        else:
+            venue.listeners[url].cut(refuse=True)
+    return public, asked
+
+
+@pytest.fixture
+async def client(venue):
+    venue.enter(*TRADE)
+    return await venue.client(hide_others(venue)[0])
+
+
+async def test_receipts_come_with_all_signatures(client):
+    voters = await client.voters()
+    for receipt in (await client.fill_receipt(1), await client.balance_receipt()):
+        assert check_receipt(receipt, voters).signers == ("n1", "n2", "n3")
+
+
+async def test_an_instance_does_not_wait_for_silent_addresses_again_and_again(venue):
+    _, asked = hide_others(venue, silently=True)
+    began_at = asyncio.get_running_loop().time()
+    instance = await venue.instance()
+    assert asyncio.get_running_loop().time() - began_at < 3
+    asked.clear()
+    await venue.trade(3)
+    assert ((await assert_sound(instance, venue))["unchecked"], asked) == ([], [])
+    assert check_receipt(await instance.client.fill_receipt(1), await instance.client.voters())
+    assert await refusal(instance.client.get(*FILL)) == (400, "malformed")
+
+
+async def test_an_instance_goes_back_to_the_voters_when_it_reaches_them(venue):
+    public, _ = hide_others(venue)
+    instance = await venue.instance()
+    for url, listener in venue.listeners.items():
+        listener.cut(refuse=True) if url == public else listener.heal()
+    await venue.trade(3)
+    assert (await assert_sound(instance, venue))["node_url"] != public
+
+
+async def test_the_voters_sign_for_a_node_that_lacks_the_history(venue):
+    with venue.leader.by_snapshot():
+        venue.enter(*TRADE)
+    client = await venue.client(hide_others(venue)[0])
+    assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n2", "n3")
+
+
+async def test_the_voter_checks_the_key_and_the_request_itself(venue, client):
+    venue.enter("carol sell 1 ACME @ 100 id=s", "bob buy 1 ACME @ 100 id=b")
+    answer = await client.get(*FILL)
+    assert [line.name for line in Note.parse(answer.document).signatures] == ["n2"]
+    assert answer.log_index == venue.leader.state.index
+    assert await refusal(client.get(FILL[0], {**FILL[1], "account": "bob"})) == (403, "forbidden")
+    assert await refusal(client.fill_receipt(2)) == (404, "unknown_fill")
+    assert await refusal(client.get(FILL[0], {**FILL[1], "voter": "n 2"})) == (400, "malformed")
+    assert await refusal(client.get(FILL[0], {**FILL[1], "voter": "n9"})) == (404, "unknown_node")
+
+
+async def test_a_key_that_is_revoked_while_the_voter_waits_gets_nothing(venue, client):
+    asking = asyncio.create_task(client.get(FILL[0], {**FILL[1], "at_least": str(venue.leader.state.index + 1)}))
+    await asyncio.sleep(0.1)
+    venue.leader.execute(RevokeKey(ALICE.key_id))
+    assert await refusal(asking) == (401, "key_revoked")
+
+
+async def test_a_voter_works_on_only_so_many_requests_of_a_client(venue, client, monkeypatch):
+    monkeypatch.setattr(peer_signatures, "MOST_OF_A_CLIENT", 1)
+    waiting = {**FILL[1], "at_least": str(venue.leader.state.index + 1), "wait_s": "60"}
+    first = asyncio.create_task(client.get(FILL[0], waiting, wait_s=60))
+    await asyncio.sleep(0.1)
+    assert await refusal(client.get(*FILL)) == (429, "busy")
+    venue.enter("tick")
+    assert (await first).document == (await client.get(*FILL)).document
+
+
+async def test_a_request_ends_when_the_connection_to_the_voter_does(venue, client):
+    asking = asyncio.create_task(client.at(client.url).get(FILL[0], {**FILL[1], "at_least": "999"}))
+    await asyncio.sleep(0.1)
+    venue.leader.disconnect("n2")
+    await asyncio.wait([asking], timeout=0.1)
+    assert "n2 has not answered" in str(asking.exception())
+
+
+async def test_voters_of_an_older_release_are_not_asked(venue, client):
+    venue.leader.peer_signatures._versions |= dict.fromkeys(("n2", "n3"), SIGNING_VERSION - 1)
+    with pytest.raises(NoQuorumError, match=r"n2 through \S+ n2 runs an older release"):
+        await client.fill_receipt(1)
+
+
+def instead_of_voters(venue, url, answer):
+    """`answer` serves the requests with `voter`."""
+    app = venue.apps[url]
+
+    async def changed(scope, receive, send):
+        is_relayed = b"voter=" in scope["query_string"]
+        await (answer if is_relayed else app)(scope, receive, send)
+
+    venue.apps[url] = changed
+
+
+def problem(status, code, **members):
+    return JSONResponse({"status": status, "code": code, "detail": "no", **members}, status)
+
+
+async def test_a_node_of_an_older_release_leaves_the_matter_undecided(venue, client):
+    instead_of_voters(venue, client.url, problem(400, "malformed", field="voter"))
+    with pytest.raises(NoQuorumError, match="does not fetch signatures"):
+        await client.fill_receipt(1)
+
+
+async def test_a_node_that_signs_in_place_of_the_voters_is_no_majority(venue, client):
+    voters, own = await client.voters(), (await client.get(FILL[0], {"trade_id": "1"})).document
+    for forged in (own, own + own.splitlines(keepends=True)[-1].replace("n1", "n2")):
+        answer_for_all(venue, FILL[0], lambda _, forged=forged: forged)
+        with pytest.raises(NoQuorumError):
+            await client.signed(FILL[0], {"trade_id": "1"}, voters)
+
+
+async def test_a_node_that_repeats_an_old_checkpoint_makes_the_books_stale(venue, client):
+    instance = await venue.instance()
+    await venue.trade(1)
+    old = (instance.path / "checkpoint").read_text()
+    answer_for_all(venue, "/v1/checkpoint", lambda _: old)
+    await assert_stalled(instance)
+
+
+async def test_what_a_node_tells_of_refusals_does_not_count_while_another_node_answers(venue):
+    venue.enter(*TRADE)
+    first, second, third = venue.listeners
+    client = await venue.client(first)
+    voters = await client.voters()
+    venue.listeners[third].cut(refuse=True)
+    venue.leader.disconnect("n2", "n3")
+    venue.apps[first] = problem(401, "key_revoked")
+    with pytest.raises(NoQuorumError, match=f"{second}: it signed"):
+        await client.signed(FILL[0], {"trade_id": "1"}, voters)

@@ -1,0 +1,193 @@
+"""After voters were replaced, old receipts are valid and instances go on. The removed keys count for nothing later."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from functools import reduce
+
+import pytest
+from starlette.responses import PlainTextResponse
+from structlog.testing import capture_logs
+
+from raftbook.cluster.node import handover_keeper
+from raftbook.cluster.node.handover_keeper import HANDOVERS_NAME, HandoverKeeper
+from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello
+from raftbook.errors import InvalidNoteError, StorageError, VotersChangedError
+from raftbook.notary.handovers import End, Handover, handover_text, handovers_in, with_chain
+from raftbook.notary.notes import Note
+from raftbook.notary.receipts import check_receipt
+from raftbook.notary.voters import Voters
+from raftbook.serving.instance.folder import InstanceFolder
+from raftbook.vocabulary.commands import AddNode, RemoveNode
+from tests.serving.instance.test_lies import assert_sound
+from tests.support import signers
+
+pytestmark = pytest.mark.quick
+
+
+@pytest.fixture
+async def client(venue):
+    venue.enter("bob sell 1 ACME @ 100 id=s", "alice buy 1 ACME @ 100 id=b")
+    return await venue.client(next(iter(venue.nodes)))
+
+
+def replace_disks(venue, *node_ids):
+    """One after the other, each node loses its key and its handovers. Returns the lost keys."""
+    lost = []
+    for node in (venue.leader.cluster_nodes[node_id] for node_id in node_ids):
+        lost.append(node.signer)
+        node.lose_key()
+        node._handover_keeper._by_text.clear()
+        venue.leader.disconnect(node.node_id)
+        node.connect()
+        venue.leader.enter_keys()
+    return lost
+
+
+def signed_by(keys, text):
+    return reduce(Note.merged, [key.sign(text) for key in keys])
+
+
+def versions(signed_list):
+    return [(handover.old.version, handover.new.version) for handover in handovers_in(signed_list)]
+
+
+async def test_after_all_disks_were_replaced_an_old_receipt_is_valid_and_an_instance_goes_on(venue, client):
+    instance = await venue.instance()
+    await instance.stop()
+    receipts = await client.fill_receipt(1), await client.balance_receipt()
+    replace_disks(venue, "n2", "n3", "n1")
+    published = await client.voters()
+    assert versions(published) == [(5, 6), (4, 5), (3, 4), (2, 3)]
+    instance = await venue.instance()
+    await venue.trade(1)
+    assert (await assert_sound(instance, venue))["voters_version"] == 6
+    for voters in (published, (instance.path / "voters").read_text(), await instance.client.voters()):
+        assert [check_receipt(receipt, voters).signers for receipt in receipts] == [("n1", "n3")] * 2  # By version 4.
+
+
+async def test_a_running_instance_follows_changes_without_a_pause_between_them(venue):
+    instance = await venue.instance()
+    replace_disks(venue, "n2", "n3")
+    await venue.trade(3)
+    status = await assert_sound(instance, venue)
+    assert (status["voters_version"], status["unchecked"]) == (5, [])
+
+
+async def test_a_removed_voter_signs_the_handover_that_needs_it(venue, client):
+    trusted = await client.voters()
+    venue.leader.execute(RemoveNode("n3"))
+    venue.leader.execute(RemoveNode("n2"))
+    assert Voters.parse(await client.voters(trusted)).names == ("n1",)
+
+
+async def test_the_chain_skips_a_list_that_could_sign_nothing(venue, client):
+    for number in (4, 5, 6):
+        venue.leader.execute(AddNode(f"n{number}", f"127.0.0.1:710{number}", f"127.0.0.1:{number}", is_voter=True))
+    venue.leader.execute(RemoveNode("n6"))
+    assert versions(await client.voters())[:2] == [(5, 7), (4, 5)]
+
+
+async def test_removed_keys_cannot_sign_a_later_fill(venue, client):
+    lost = replace_disks(venue, "n2", "n3")
+    await venue.trade(1)
+    later = Note.parse(await client.fill_receipt(2)).text
+    with pytest.raises(InvalidNoteError, match="were replaced"):
+        check_receipt(signed_by(lost, later).format(), await client.voters())
+
+
+@pytest.mark.parametrize(("hands_over", "error"), [(False, None), (True, VotersChangedError)])
+async def test_a_node_with_removed_keys_cannot_lead_a_client_to_its_own_list(venue, client, hands_over, error):
+    """The honest nodes answer later than the liar."""
+    old = Voters.parse(await client.voters())
+    lost = replace_disks(venue, "n2", "n3")
+    own = Voters(old.cluster_id, 99, tuple(key.verifier for key in lost))
+    false = [Handover.of(signed_by(lost, handover_text(old, own, End(1, 1, 1))))] if hands_over else []
+
+    def changed(app, is_liar):
+        async def serve(scope, receive, send):
+            if scope["path"] == "/v1/voters" and is_liar:
+                return await PlainTextResponse(with_chain(signed_by(lost, own.format()), false).format())(
+                    scope, receive, send
+                )
+            await asyncio.sleep(0.3)
+            return await app(scope, receive, send)
+
+        return serve
+
+    venue.apps.update({url: changed(app, url == client.url) for url, app in venue.apps.items()})
+    if error is None:
+        assert Voters.parse(await client.voters(old)).version == 5
+    else:
+        with pytest.raises(error, match="2 different lists"):
+            await client.voters(old)
+
+
+async def test_a_client_keeps_the_handovers_that_the_nodes_no_longer_show(venue, client):
+    replace_disks(venue, "n2")
+    trusted = await client.voters()
+    for node in venue.nodes.values():
+        node._handover_keeper._by_text.clear()
+    assert (versions(await client.voters()), await client.voters(trusted)) == ([], trusted)
+
+
+async def test_if_a_majority_loses_its_keys_at_once_the_operator_is_warned_and_the_instance_needs_the_list(venue):
+    instance = await venue.instance()
+    with capture_logs() as logs:
+        for node in list(venue.nodes.values())[1:]:
+            node.lose_key()
+        venue.leader.enter_keys()
+        assert (await instance.fault()).code == "voters_changed"
+        await asyncio.sleep(handover_keeper.AWAITED_S + 1)
+        venue.leader._handover_keeper.review()
+    assert {log["old_version"] for log in logs if log["event"].startswith("too few voters have signed")} == {3}
+    published = Voters.parse(await (await venue.client(next(iter(venue.nodes)))).voters())
+    await assert_sound(await venue.instance(voters=published), venue)
+
+
+async def test_a_damaged_handover_in_the_folder_of_an_instance_is_reported(venue):
+    instance = await venue.instance()
+    await instance.stop()
+    text = (instance.path / "voters").read_text()
+    (instance.path / "voters").write_text(text[:-40] + text[-40:-8].swapcase() + text[-8:])
+    with pytest.raises(StorageError, match="voters is damaged"):
+        InstanceFolder(instance.path)
+
+
+# What a node keeps.
+
+
+def restarted(node):
+    return HandoverKeeper(node.signer, node._folder, node._transport, node.state, node._writer.call)
+
+
+async def test_a_node_has_its_handovers_after_a_restart_and_starts_with_a_damaged_file(venue):
+    replace_disks(venue, "n2")
+    node = venue.leader
+    await asyncio.sleep(1)
+    assert list(restarted(node).handovers) == list(node.handovers) != []
+    node.disk.append(HANDOVERS_NAME, b"!")
+    with capture_logs() as logs:
+        assert list(restarted(node).handovers) == []
+    assert [log["log_level"] for log in logs] == ["warning"]
+
+
+async def test_a_peer_cannot_push_the_chain_out_with_false_handovers(venue, client, monkeypatch):
+    monkeypatch.setattr(handover_keeper, "MOST_KEPT", 4)
+    replace_disks(venue, "n2")
+    first = signers.voters("x", 1, venue.leader.cluster_id)
+    for version in range(2, 9):
+        text = handover_text(first, replace(first, version=version), End(2**62, 1, 1))
+        venue.leader.on_message("n2", HandoverNotice(signers.signed(text, "x").format().encode()))
+    venue.leader.on_message("n2", HandoverNotice(b"nonsense"))
+    assert len(list(venue.leader.handovers)) == 4
+    assert versions((await client.get("/v1/voters")).document) == [(3, 4), (2, 3)]
+
+
+async def test_a_peer_of_an_older_release_gets_no_handovers(venue):
+    node, sent = venue.leader, []
+    send, node._transport.send = node._transport.send, lambda *one: sent.append(one) or send(*one)
+    node._handover_keeper.connected("n3", Hello(SIGNING_VERSION - 1, "test", "n3", 1, False, 1))
+    replace_disks(venue, "n2")
+    assert {peer for peer, message in sent if isinstance(message, HandoverNotice)} == {"n2"}
