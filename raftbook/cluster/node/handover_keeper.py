@@ -84,7 +84,7 @@ class HandoverKeeper:
         """The nodes that it has seen last. Call `changed` after each entry that replaces them."""
         self._signing_table = self.table if _can_sign(self.table) else None
 
-    def changed(self, state: StateMachine) -> None:
+    def changed(self, state: StateMachine, log_time_now: int) -> None:
         exchange, binding, before = state.exchange, self._folder.binding, self._signing_table
         self.table = exchange.nodes
         if not _can_sign(self.table):
@@ -97,8 +97,9 @@ class HandoverKeeper:
         old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
         if old.version < new.version:
             text = handover_text(old, new, End(exchange.time, state.index, exchange.journal.last_trade_id))
-            self._awaited[text] = asyncio.get_running_loop().time()
-            self._take(self._signer.sign(text))
+            if log_time_now - exchange.time < AWAITED_S * 1e9:  # Otherwise the node replays the past.
+                self._awaited[text] = asyncio.get_running_loop().time()
+            self._take(self._signer.sign(text), is_executed=True)
 
     def connected(self, peer: str, hello: Hello) -> None:
         if hello.protocol_version < SIGNING_VERSION:
@@ -114,8 +115,8 @@ class HandoverKeeper:
         except InvalidNoteError as error:
             _log.warning("a peer has sent a handover that is not valid", peer=peer, problem=str(error))
 
-    def _take(self, note: Note) -> None:
-        known, is_executed = self._by_text.get(note.text), note.text in self._awaited
+    def _take(self, note: Note, *, is_executed: bool = False) -> None:
+        known = self._by_text.get(note.text)
         merged = note if known is None else known.note.merged(note)
         handover = known if known is not None and merged == known.note else Handover.of(merged)
         if handover.is_complete:

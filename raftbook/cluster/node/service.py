@@ -656,7 +656,7 @@ class NodeService:
         self._feed_keeper.executed(result)
         self.history.executed(result)
         if self._member.state.exchange.nodes is not self._handover_keeper.table:
-            self._handover_keeper.changed(self._member.state)
+            self._handover_keeper.changed(self._member.state, self.log_time_now)
 
     def applied(self, index: int) -> None:
         self._publisher.applied(index)
