@@ -54,6 +54,14 @@ def test_ctrl_c_keeps_the_failures():
     assert soaked(60, outcome)[0] == 1
 
 
+def test_ctrl_c_is_no_success(capsys):
+    def outcome(_command):
+        raise KeyboardInterrupt
+
+    assert soaked(60, outcome)[0] == 130
+    assert "None of 0 runs failed." in capsys.readouterr().out
+
+
 def test_a_failure_has_the_output_and_the_exit_code():
     assert failure_of("true") is None
     assert failure_of("WORD=broken sh -c 'echo $WORD >&2; exit 3'") == "broken\nThe exit code was 3."

@@ -2,13 +2,14 @@
 
     python -m tools.soak --minutes 5
 
-Each kind of test gets the same share of the time, and runs at least once. A run that has begun is finished. Ctrl-C
-stops early. The exit code is 1 if a run failed.
+The simulator gets half of the time, and the other kinds of tests share the rest. Each runs at least once, and a run
+that has begun is finished. Ctrl-C stops early. The exit code is 1 if a run failed, and else 130 after Ctrl-C.
 """
 
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import shlex
 import subprocess
@@ -16,7 +17,6 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -27,7 +27,9 @@ HANGS_AFTER_S: Final = 1_800
 SHOWN_LINES: Final = 40
 """Of the output of a run that failed."""
 PARSER_TESTS: Final = ("tests/fuzzing/", "tests/formats/", "tests/test_codec.py", "tests/cluster/replication/network/")
-ENGINE_LIVES: Final = ("", "--lists", "--sessions", "--venue")
+ENGINE_LIVES: Final = ("", " --lists", " --sessions", " --venue")
+WEIGHTS: Final = {"simulator": 4}
+"""How many shares of the time a kind gets. The others get one."""
 
 
 def files_with_properties() -> list[str]:
@@ -38,7 +40,7 @@ def files_with_properties() -> list[str]:
 
 def kinds_of_tests() -> dict[str, list[str]]:
     """The shell commands of each kind. `{seed}` stands for the seed."""
-    simulate = f"{PYTHON} -m cli simulate --jobs 1 --seed {{seed}}"
+    simulate = f"{PYTHON} -m cli simulate --jobs 1 --seeds 3 --seed {{seed}}"
     engine = f"{PYTHON} -m tests.engine.against_naive_book --commands 2000 --seed {{seed}}"
     # Hypothesis also draws constants from the imported modules. So a seed repeats a run only with the same files.
     pytest = f"RAFTBOOK_TEST_LONG=1 {PYTHON} -m pytest -q --tb=short -m hypothesis --hypothesis-seed={{seed}}"
@@ -46,7 +48,7 @@ def kinds_of_tests() -> dict[str, list[str]]:
     return {
         "simulator": [simulate],
         "accidents": [f"{simulate} --accidents"],
-        "engine": [f"{engine} {life}{tight}".strip() for life in ENGINE_LIVES for tight in ("", " --tight")],
+        "engine": [f"{engine}{life}{tight}" for life in ENGINE_LIVES for tight in ("", " --tight")],
         "parsers": [f"{pytest} {file}" for file in files if file.startswith(PARSER_TESTS)],
         "properties": [f"{pytest} {file}" for file in files if not file.startswith(PARSER_TESTS)],
     }
@@ -75,15 +77,16 @@ def soak(
     run: Callable[[str], str | None] = failure_of,
     clock: Callable[[], float] = time.monotonic,
 ) -> int:
-    """Always runs the kind that has had the least time, and its commands in turn. Returns the exit code."""
+    """Always runs the kind that is furthest behind its share, and its commands in turn. Returns the exit code."""
     random = Random()  # noqa: S311 (seeds of tests)
     shuffled = {kind: random.sample(commands, len(commands)) for kind, commands in kinds.items()}
     spent_s = dict.fromkeys(kinds, 0.0)
     runs: Counter[str] = Counter()
     failed: list[str] = []
-    with suppress(KeyboardInterrupt):
+    is_stopped = False
+    try:
         while len(runs) < len(kinds) or sum(spent_s.values()) < duration_s:
-            kind = min(kinds, key=lambda kind: (kind in runs, spent_s[kind]))
+            kind = min(kinds, key=lambda kind: (kind in runs, spent_s[kind] / WEIGHTS.get(kind, 1)))
             command = shuffled[kind][runs[kind] % len(kinds[kind])].format(seed=random.randrange(10**9, 2**31))
             _say(command)
             start_s = clock()
@@ -93,9 +96,12 @@ def soak(
             if failure is not None:
                 failed.append(command)
                 _say(f"{failure}\nFAILED: {command}")
+    except KeyboardInterrupt:
+        is_stopped = True
+        _say("Stopped. The last command has no result.")
     _say("", *[f"{kind}: {runs[kind]} runs in {spent_s[kind]:.0f} s" for kind in kinds])
-    _say("These commands repeat the failures:" if failed else "No run failed.", *failed)
-    return 1 if failed else 0
+    _say("These commands repeat the failures:" if failed else f"None of {runs.total()} runs failed.", *failed)
+    return 1 if failed else 130 if is_stopped else 0
 
 
 def _say(*lines: str) -> None:
@@ -105,4 +111,7 @@ def _say(*lines: str) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, required=True, help="how long to begin new runs")
-    sys.exit(soak(kinds_of_tests(), 60 * parser.parse_args().minutes))
+    minutes = parser.parse_args().minutes
+    if not 0 <= minutes < math.inf:
+        parser.error("--minutes takes a number from 0 on")
+    sys.exit(soak(kinds_of_tests(), 60 * minutes))

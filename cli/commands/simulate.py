@@ -155,10 +155,10 @@ def _run(
             done += 1
             advance()
             if isinstance(outcome, Violation):
-                size = "" if nodes is None else f" --nodes {nodes}"
-                size += " --accidents" if accidents else ""
-                size += "" if remedy is None else f' --without "{remedy.name}"'
-                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{size} --story`"
+                flags = "" if nodes is None else f" --nodes {nodes}"
+                flags += " --accidents" if accidents else ""
+                flags += "" if remedy is None else f' --without "{remedy.name}"'
+                again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{flags} --story`"
                 tell(f"seed {outcome.seed} broke a promise: {outcome.summary}; repeat it with {again}")
             if done % LINE_EVERY_LIVES == 0 and not sys.stderr.isatty():
                 tell(f"{done} of {count} lives")
@@ -167,11 +167,11 @@ def _run(
         summary = run_campaign(
             seeds, steps=steps, focus=focus, processes=min(jobs, count), life=_life(accidents), on_life=on_life
         )
-    print_result(_document(summary, first, steps), output, _view)
+    print_result(_document(summary, first, steps, accidents), output, _view)
     return 1 if summary.violations else 0
 
 
-def _document(summary: Summary, first: int, steps: int) -> Json:
+def _document(summary: Summary, first: int, steps: int, accidents: bool) -> Json:
     from raftbook.trials.simulation.reach import never_seen, refused_shares
 
     return {
@@ -189,7 +189,7 @@ def _document(summary: Summary, first: int, steps: int) -> Json:
         "longest_recovery_s": round(max(summary.recoveries_s, default=0.0), 3),
         "longest_convergence_s": round(max(summary.convergences_s, default=0.0), 3),
         "longest_honest_wait": summary.longest_honest_wait,
-        "never_seen": never_seen(summary),
+        "never_seen": {} if accidents else never_seen(summary),  # These lives count no commands and events.
         "refused_shares": {reason: round(share, 4) for reason, share in refused_shares(summary).items()},
         **{name: dict(sorted(getattr(summary, name).items())) for name in COUNTS},
         "violations": [violation._asdict() for violation in summary.violations],

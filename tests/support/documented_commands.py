@@ -20,11 +20,11 @@ import signal
 import subprocess
 import sys
 import textwrap
-import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from tests.support.waiting import block_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -163,15 +163,16 @@ class Reader:
 
     def wait_until(self, command: str, deadline_s: float = BLOCK_TIMEOUT_S) -> None:
         """Until the command succeeds."""
-        deadline = time.monotonic() + deadline_s
         script = self._with_own_ports(command)
-        while True:
+
+        def succeeds() -> bool:
             ended = self._run("bash", "-eu", "-o", "pipefail", "-c", script)
-            if ended.returncode == 0:
-                return
-            assert not self._ended_by_itself(), f"it ended:\n{self._tails()}"
-            assert time.monotonic() < deadline, f"{command}\n{ended.stdout}\n{ended.stderr}\n{self._tails()}"
-            time.sleep(0.1)
+            if ended.returncode:
+                assert not self._ended_by_itself(), f"it ended:\n{self._tails()}"
+                raise ChildProcessError(f"{ended.stdout}\n{ended.stderr}\n{self._tails()}")
+            return True
+
+        block_until(succeeds, command, deadline_s=deadline_s, ignoring=ChildProcessError)
 
     def close(self) -> None:
         """Ends what still runs in the background."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count, islice
 from random import Random
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple
 
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.trials.simulation.mistakes import mistake
@@ -26,9 +26,11 @@ from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     CancelAll,
+    CancelOrder,
     Command,
     NewList,
     NewOrder,
+    ReplaceOrder,
     SetAccountLimits,
     Tick,
 )
@@ -40,14 +42,14 @@ BACKED: Final = ("COIN",)
 
 
 class _Use(NamedTuple):
-    """A feature has this `share` of the commands that those before it leave, once the node has its `level`."""
+    """The feature level that a feature needs, and its share of the remaining commands."""
 
     level: int
     share: float
 
 
 _USES: Final = {
-    Feature.MISTAKES: _Use(VENUE_LEVEL, 0.1),
+    Feature.MISTAKES: _Use(VENUE_LEVEL, 0.2),
     Feature.ACCOUNT_LIMITS: _Use(FIRST_LEVELS[SetAccountLimits], 0.02),
     Feature.VENUE: _Use(VENUE_LEVEL, 0.4),
     Feature.LISTS: _Use(FIRST_LEVELS[NewList], 0.3),
@@ -59,8 +61,8 @@ PATIENCE_S: Final = 1.5
 MAX_ATTEMPTS: Final = 6
 LIFETIME_NS: Final = 5_000_000_000
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
-CARELESS_SHARE: Final = 0.05
-"""Of the orders that a client sends without a look at the market."""
+CARELESS_SHARE: Final = 0.03
+"""The share of orders, cancels and replaces that a client sends without a look at the market."""
 ODD_SHARE: Final = 0.03
 """Of commands other than an order flow's: new instruments, mass cancels, ticks."""
 
@@ -84,7 +86,9 @@ class SimulatedClient:
         self._pause_s = pause_s
         self._sets_not_after = sets_not_after
         self._random = random_of(cluster.seed, name)
-        self._mix, self._mistakes, exotic_share = mix, count(1), mix.exotic_share
+        self._mix = mix
+        self._mistakes = count(1)
+        exotic_share = mix.exotic_share
         seed, clock = self._random.randrange(1 << 30), lambda: cluster.scheduler.time_ns
         flow = partial(OrderFlow, seed, accounts=(name, f"{name}-2"), exotic_share=exotic_share, clock=clock)
         self._flow = flow(client_order_id_prefix=f"{name}-")
@@ -112,14 +116,15 @@ class SimulatedClient:
         if self._is_stopped:
             return
         size = self._random.choice(BATCH_SIZES)
-        request = _Request([self._next_command() for _ in range(size)])
+        commands = careful(iter(self._draw_command, None), self._node, self._random)
+        request = _Request([self._next_command(commands) for _ in range(size)])
         self._open.append(request)
         self._send(request)
 
-    def _next_command(self) -> Command:
+    def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
-        command = next(careful(iter(self._draw_command, None), self._node, self._random))
+        command = next(commands)
         if self._sets_not_after and isinstance(command, NewOrder | NewList):
             return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)
         return command
@@ -200,11 +205,26 @@ class SimulatedClient:
 
 
 def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:
-    """These commands, without most of the orders that the node would refuse now. A refused order tests little."""
+    """These commands, without most of those that the node would refuse now. A refused command tests little.
+
+    A cancel of an order that is gone becomes one of an open order, so that the books stay small.
+    """
+    exchange, canceled = node.state.exchange, set[str | None]()
     for command in commands:
-        is_order = isinstance(command, NewOrder | NewList) and draw.random() > CARELESS_SHARE
-        if not is_order or node.state.exchange.refusal_of(cast("NewOrder | NewList", command)) is None:
+        if not isinstance(command, NewOrder | NewList | CancelOrder | ReplaceOrder) or draw.random() < CARELESS_SHARE:
             yield command
+        elif isinstance(command, NewOrder | NewList):
+            if exchange.refusal_of(command) is None:
+                yield command
+        else:
+            name = command.client_order_id
+            names = [one.client_order_id.decode() for one in exchange.registry.open_orders(command.account)]
+            names = [one for one in names if one not in canceled]
+            if isinstance(command, CancelOrder):
+                name = draw.choice(names) if names and name not in names and draw.random() < 0.5 else name
+                canceled.add(name)
+            if name in names:
+                yield command._replace(client_order_id=name)
 
 
 def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:

@@ -21,7 +21,7 @@ from raftbook.serving.doors.fix.protocol.logged import LoggedSession
 from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.serving.doors.fix.protocol.session import Now, Session
 from raftbook.trials.simulation.clients import careful, hand_in
-from raftbook.trials.simulation.mix import Feature, Mix, random_of
+from raftbook.trials.simulation.mix import CROWDED_ORDERS_KEPT, Feature, Mix, random_of
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
@@ -127,7 +127,7 @@ class _Socket:
     def _check_meanings(self, data: bytes) -> None:
         """Also of messages that the client never reads."""
         for message in _messages(data):
-            first, meaning = message.whole(34), _report_in(message)
+            first, meaning = message.whole(34), _report_in(message, self._cluster)
             self._unanswered -= meaning is not None
             for number in range(first, message.whole(36) if message.kind == "4" else first + 1):
                 require(self._meanings.setdefault(number, meaning) == meaning, f"MsgSeqNum {number} has two meanings")
@@ -139,13 +139,17 @@ def _messages(data: bytes) -> list[Message]:
     return list(iter(reader.read, None))
 
 
-def _report_in(message: Message) -> Outgoing | None:
-    return _lasting_part(Outgoing(message.kind, message.body)) if message.kind in _REPORTS else None
+def _report_in(message: Message, cluster: SimulatedCluster) -> Outgoing | None:
+    return _lasting_part(Outgoing(message.kind, message.body), cluster) if message.kind in _REPORTS else None
 
 
-def _lasting_part(report: Outgoing) -> Outgoing:
-    """What a resend must repeat. An OrderCancelReject finds its order in earlier reports, which may be gone by then."""
-    left_out = (*_HEADER, *(_OF_ORDER if report.kind == "9" else ()))
+def _lasting_part(report: Outgoing, cluster: SimulatedCluster) -> Outgoing:
+    """The fields that a resend must repeat.
+
+    An OrderCancelReject finds its order in earlier reports. In a crowded life, these may be gone by then.
+    """
+    may_lose_order = report.kind == "9" and cluster.settings.closed_orders_kept == CROWDED_ORDERS_KEPT
+    left_out = (*_HEADER, *(_OF_ORDER if may_lose_order else ()))
     fields = [field + SOH for field in report.body.split(SOH)[:-1] if field.partition("=")[0] not in left_out]
     return Outgoing(report.kind, "".join(fields))
 
@@ -183,7 +187,8 @@ class FixClient:
         kept = find_session(state, self._account, None, self._type)
         if kept is None:
             return []
-        return [*self.reports[: kept.first_report - 1], *map(_lasting_part, messages_of(kept, instruments_of(state)))]
+        reports = [_lasting_part(report, self._cluster) for report in messages_of(kept, instruments_of(state))]
+        return [*self.reports[: kept.first_report - 1], *reports]
 
     def finish(self) -> None:
         """In a healthy cluster: waits for the rest, checks all, and hangs up."""
@@ -241,7 +246,13 @@ class FixClient:
         others = (f"35=G|41=r{earlier}|38={draw.choice((0, quantity))}", f"35=F|41=r{earlier}", "35=q|530=7")
         text = draw.choices((new, *others), (10, 5, 3, 1))[0]
         order = NewOrder("ACME", self._account, "r", side, OrderType.LIMIT, TimeInForce.GTC, price, Number(quantity, 0))
-        if text is not new or [*careful([order], socket.node, draw)]:
+        if text is new:
+            is_sensible = bool([*careful([order], socket.node, draw)])
+        else:
+            is_open = socket.exchange.registry.find(_ACCOUNT, f"r{earlier}") is not None
+            was_replaced = earlier in self._requests and self._requests[earlier][0].startswith("35=G")
+            is_sensible = "|41=" not in text or is_open or draw.random() < (0.5 if was_replaced else 0.1)
+        if is_sensible:
             self._ask(text)
 
     def _wants_burst(self, socket: _Socket) -> bool:
@@ -287,7 +298,7 @@ class FixClient:
             self._send(f"35=2|7={self._next_incoming}|16=0")
         elif number == self._next_incoming:
             self._next_incoming = message.whole(36) if kind == "4" else number + 1
-            if (report := _report_in(message)) is not None:
+            if (report := _report_in(message, self._cluster)) is not None:
                 self.reports.append(report)
                 if kind == "r":
                     self._check_mass_cancel(message.text(11), is_executed=message.text(531) != "0")

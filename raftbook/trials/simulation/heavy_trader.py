@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -19,8 +20,6 @@ from raftbook.vocabulary.types import MOST_TIPS, NEWEST_LEVEL, Number, OrderType
 
 MOST_ENTRIES: Final = 40
 """In a healthy cluster, a command of another account is executed within so many entries after its node has taken it."""
-HONEST_ORDERS: Final = 8
-"""Of each node, one after the other, during the contest."""
 MEAN_PAUSE_S: Final = 15.0
 """Between two piles, while faults happen."""
 
@@ -35,8 +34,10 @@ class HeavyTrader:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
         self._random = draw = random_of(cluster.seed, _NAME)
-        # With the larger allowance, one order has more matches and events than feature level 5 allowed.
-        self._most_orders, self._allowance = draw.choice(((300, 200), (300, 200), (100, 4_500)))
+        # The second allowance makes an entry so long that it is cut. The third is more than feature level 5 allowed.
+        self._most_orders, self._allowance = draw.choice(
+            ((300, 200), (300, 200), (50, 1_600), (50, 1_600), (100, 4_500))
+        )
         self._ids = count(1)
         self._is_stopped = False
 
@@ -81,7 +82,8 @@ class HeavyTrader:
     def contest(self) -> int:
         """In a healthy cluster: a round, while others trade at each node. Returns their longest wait in entries.
 
-        That their results are those without any limit of work is checked with the whole log (world/replay.py).
+        That their results are those without any limit of work is checked with the whole log (world/replay.py):
+        from feature level 6 on, the oracle has none for a command.
         """
         cluster = self._cluster
         leader = cluster.settle()
@@ -90,24 +92,28 @@ class HeavyTrader:
             cluster.wait(lambda: all(node.state.exchange.feature_level == NEWEST_LEVEL for node in cluster.members))
         cluster.wait(lambda: bool(cluster.table))  # Nodes that the log does not name are no members from then on.
         cluster.settle()
-        self._random.choice(cluster.members).enter(self._round(), batch_of=_NAME)
+        host, commands = self._random.choice(cluster.members), self._round()
+        last_sequence = host.enter(commands, batch_of=_NAME) + len(commands) - 1
         waits: list[int] = []
+
+        def is_over() -> bool:
+            return host.state.exchange.watermarks.get(host.member.batches.origin, 0) >= last_sequence
+
         for node in cluster.members:
-            self._trade_honestly(node, HONEST_ORDERS, waits)
-        cluster.wait(lambda: len(waits) == HONEST_ORDERS * len(cluster.members))
-        cluster.wait(lambda: not any(node.has_work_left for node in cluster.members))
+            self._trade_honestly(node, is_over, waits)
+        cluster.wait(lambda: is_over() and not any(node.has_work_left for node in cluster.members))
         require(max(waits) <= MOST_ENTRIES, f"an honest order has waited for {max(waits)} entries of a heavy trader")
         return max(waits)
 
-    def _trade_honestly(self, node: SimulatedNode, orders_left: int, waits: list[int]) -> None:
-        def enter() -> None:
-            last_index = max(member.journal.last_index for member in self._cluster.members)
-            order = self._order("honest", Side.BUY, 1)._replace(time_in_force=TimeInForce.IOC)
-            node.waiting[node.member.origin, node.enter([order])] = partial(executed, last_index)
+    def _trade_honestly(self, node: SimulatedNode, is_over: Callable[[], bool], waits: list[int]) -> None:
+        """Enters one order after the other. They trade with each other, below the heavy trader's stops."""
+        last_index = max(member.journal.last_index for member in self._cluster.members)
+        side = self._random.choice(tuple(Side))
+        order = self._order(f"honest-{side.label}", side, 1, _PRICE - 1)
 
-        def executed(last_index: int, execution: Execution) -> None:
+        def executed(execution: Execution) -> None:
             waits.append(execution.log_index - last_index)
-            self._trade_honestly(node, orders_left - 1, waits)
+            if not is_over():
+                node.later(self._random.uniform(0.0, 0.01), partial(self._trade_honestly, node, is_over, waits))
 
-        if orders_left:
-            node.later(self._random.uniform(0.0, 0.01), enter)
+        node.waiting[node.member.origin, node.enter([order])] = executed

@@ -1,4 +1,4 @@
-"""A participant's instance beside a simulated cluster. The venue is honest, so any alarm of it is false.
+"""A participant's instance beside a simulated cluster. The venue is honest, so any alarm is false.
 
 Its books, and the feeds and messages of the nodes, are those of production. The voters' words reach it without
 signatures and without delay.
@@ -22,10 +22,12 @@ from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import TAPE_LEVEL
 
 MEAN_PAUSE_S: Final = 0.2
+WITNESS_SHARE: Final = 0.1
+"""The share of turns with a witness. Fills before a witness's word are not looked for on the tape."""
 
 
 class SimulatedInstance:
-    """It takes the tape from one node after the other, and holds its books against what all nodes would sign."""
+    """It takes the tape from one node after the other, and compares its books with what the nodes would sign."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
@@ -37,12 +39,13 @@ class SimulatedInstance:
         self._cluster.scheduler.after(self._random.expovariate(1 / MEAN_PAUSE_S), self._tick)
         nodes = [node for node in self._cluster.running if node.state.exchange.feature_level >= TAPE_LEVEL]
         if nodes:
-            self.follow(self._random.choice(nodes), self._random.choice(nodes))
+            node, witness = self._random.choice(nodes), self._random.choice(nodes)
+            self._follow(node, witness, hears=self._random.random() < WITNESS_SHARE)
 
-    def follow(self, node: SimulatedNode, witness: SimulatedNode) -> None:
+    def _follow(self, node: SimulatedNode, witness: SimulatedNode, *, hears: bool) -> None:
         try:
             books = self._books = self._books or self._take_books(node)
-            if witness.state.index >= books.index:
+            if hears and witness.state.index >= books.index:
                 digest = digest_text(witness.state.blocks.place + encode_books(witness.state.exchange))
                 books.witnesses.setdefault(witness.node_id, Witness(witness.state.index, digest))
             if node.state.index >= books.index:
@@ -68,14 +71,22 @@ class SimulatedInstance:
             return
         for message in messages:
             books.take(read_message(message, Update))
-        self._cluster.checks.recoveries["an instance follows the tape"] += 1
+        self._cluster.checks.recoveries["an instance follows the tape"] += bool(messages)
         trades = [event for entry in entries or () for event in entry.events if isinstance(event, Trade)]
         for trade in trades if books.breach is None else ():
             fill = account_event_to_json(trade, trade.maker_account, node.state.exchange.instruments)
             require(not books.lacks(fill), f"an instance misses the trade {trade.trade_id} on the tape")
 
     def finish(self) -> None:
-        """In a cluster at rest."""
-        for node in self._cluster.members:
-            if node.state.exchange.feature_level >= TAPE_LEVEL:
-                self.follow(node, node)
+        """In a cluster at rest, every node confirms the instance's books."""
+        nodes = [node for node in self._cluster.members if node.state.exchange.feature_level >= TAPE_LEVEL]
+        for node in nodes:
+            self._follow(node, node, hears=False)
+            self._follow(node, node, hears=False)  # It takes the books anew if the node no longer had the tape.
+            books = self._books
+            assert books is not None
+            books.hear_witnesses(node.state.index)
+            books.agree.clear()
+            self._follow(node, node, hears=True)
+            books.hear_witnesses(node.state.index)
+            require(books.agree == [node.node_id], f"an instance ends with other books than {node.node_id}")

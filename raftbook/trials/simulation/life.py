@@ -55,7 +55,7 @@ class Figures:
     """By cause, the lives in which an accident lost a command where no node could notice it (accident_checks.py)."""
     disk_operations: Counter[str] = field(default_factory=Counter)
     commands: Counter[str] = field(default_factory=Counter)
-    """By op, what the log has. A request of a FIX session counts for its command too."""
+    """By op, what was executed. A request of a FIX session counts for its command too."""
     events: Counter[str] = field(default_factory=Counter)
     """By kind, and by reason where there is one, what the exchange told."""
 

@@ -13,17 +13,20 @@ from raftbook.vocabulary.types import MAX_INTEGER, IfReached, Number, OrderType,
 _ONE: Final = Number(1, 0)
 _ODD: Final = commands.AddInstrument("ODD", 2, 1, Number(5, 2), _ONE, max_notional=Number(1_000, 0))
 """Its tick and its lot are more than its last decimal place."""
+_CONTRACTS: Final = ("POWER-1", "POWER-2", "POWER-3")
+"""The first ones of venue_workload.py."""
 
 
 def mistake(draw: Random, account: str, name: str) -> Command:
-    """One of them. `name` is a client order id or a reference that the account has not used."""
+    """Returns a random command of this kind. `name` is an unused client order id or reference of the account."""
     order = NewOrder(_ODD.symbol, account, name, draw.choice(tuple(Side)), OrderType.LIMIT, TimeInForce.GTC, _ONE, _ONE)
-    key_id = f"key{draw.randrange(3):05}"
+    key_id = f"key{draw.randrange(2):05}"
     key = commands.CreateKey(key_id, account, Role.ADMIN, ("*",), key_id.rjust(42, "A") + "A")
     choices: tuple[Command, ...] = (
         *(_ODD,) * 4,
         *(order,) * 4,
         order._replace(symbol="NONE"),
+        order._replace(symbol="ACME", price=Number(100, 0)),
         order._replace(price=Number(1_001, 3)),
         order._replace(price=Number(101, 2)),
         order._replace(quantity=Number(101, 2)),
@@ -40,7 +43,8 @@ def mistake(draw: Random, account: str, name: str) -> Command:
         commands.SetLimits(_ODD.symbol),
         commands.SetSchedule(_ODD.symbol, end_time=1),
         commands.ClearBook("NONE"),
-        commands.Settle(draw.choice((_ODD.symbol, "POWER-1", "POWER-2")), Number(0, 0)),
+        *(commands.Settle(symbol, Number(0, 0)) for symbol in (_ODD.symbol, *_CONTRACTS)),
+        *(order._replace(symbol=symbol, price=Number(900, 0)) for symbol in _CONTRACTS),
         commands.Deposit(account, "NONE", _ONE, name),
         commands.SetCredit(account, draw.choice((MONEY, "NONE")), Number(0, 0)),
         commands.Tick(not_after=1),

@@ -42,11 +42,11 @@ class Feature(StrEnum):
 
 
 SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
-"""Of the lives that have each feature. A heavy trader takes the most time."""
+"""The share of lives that have each feature. A heavy trader takes the most time."""
 
 
 class Mix(NamedTuple):
-    """`exotic_share` is as in OrderFlow. `faults` are the names of the only ones, or None if the nemesis draws them."""
+    """`exotic_share` is as in OrderFlow. `faults` limits the faults to these names. Without it, they are drawn."""
 
     settings: ClusterSettings
     features: frozenset[Feature]
@@ -73,19 +73,20 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     draw = random_of(seed, "mix")
     drawn = [feature for feature, share in SHARES.items() if draw.random() < share]
     features = frozenset(drawn if focus.features is None else focus.features)
+    if Feature.FIX not in features:
+        features -= {Feature.CROWDED_FIX}
     exotic_share = draw.choice((0.0, 0.2, 0.5, 0.8))
     count = draw.choice((3, 3, 3, 5, 5, 1))
     count = focus.member_count or count
-    is_crowded = {Feature.FIX, Feature.CROWDED_FIX} <= features
     settings = _draw_cluster(draw, count)._replace(
         founding_commands=tuple(map(encode_command, OrderFlow(seed, exotic_share=exotic_share).instruments())),
-        closed_orders_kept=CROWDED_ORDERS_KEPT if is_crowded else CLOSED_ORDERS_KEPT,
+        closed_orders_kept=CROWDED_ORDERS_KEPT if Feature.CROWDED_FIX in features else CLOSED_ORDERS_KEPT,
         has_feeds=Feature.INSTANCE in features,
     )
     if Feature.ACCOUNT_LIMITS in features:
         settings = settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 60, 30)),))
     if Feature.HEAVY_TRADER in features:
-        settings = settings._replace(intake=IntakeLimits(), proves_fairness=True)
+        settings = settings._replace(intake=IntakeLimits())
     return Mix(draw_writing(draw, settings), features, exotic_share, focus.faults)
 
 

@@ -19,7 +19,7 @@ RECOVERIES: Final = (
     "an instance takes books",
     "an instance follows the tape",
 )
-_REFUSALS_OF_ORDERS: Final = (EventKind.ORDER_REJECTED.label, EventKind.LIST_REJECTED.label)
+_REFUSALS_OF_ORDERS: Final = ("order_rejected", "list_rejected", "cancel_rejected", "replace_rejected")
 
 
 def never_seen(figures: Figures) -> dict[str, list[str]]:
@@ -34,7 +34,7 @@ def never_seen(figures: Figures) -> dict[str, list[str]]:
 
 
 def refused_shares(figures: Figures) -> dict[str, float]:
-    """The share of all new orders and lists that each reason has refused, the largest first."""
+    """How often each reason has refused an order, list, cancel or replace, per new order or list. The largest first."""
     refused: Counter[str] = Counter()
     for name, times in figures.events.items():
         kind, _, reason = name.partition(": ")

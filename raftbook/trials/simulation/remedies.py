@@ -109,10 +109,15 @@ def shows(remedy: Remedy, seed: int) -> str | None:
 
 
 def find(remedy: Remedy, max_seeds: int = MAX_SEEDS, *, hint: int = 1) -> Finding:
-    """Tries the seed `hint`, and then those from 1 on."""
+    """Tries the seed `hint`, and then those from 1 on.
+
+    Raises:
+        AssertionError: the life that was found also fails with the remedy.
+    """
     for tried, seed in enumerate(dict.fromkeys((hint, *range(1, max_seeds + 1))), 1):
         words = shows(remedy, seed)
         if words is not None:
+            remedy.life(seed, steps=REMEDY_STEPS, focus=remedy.focus)
             return Finding(remedy, seed, tried, words)
     return Finding(remedy, None, max_seeds, "")
 
@@ -444,3 +449,4 @@ _FOCUS: Final = {
     "an old copy has no vote": _focus("start from an old copy"),
 }
 """By the name of a remedy: the lives that show it soonest."""
+assert _FOCUS.keys() <= {remedy.name for remedy in REMEDIES}

@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
 from raftbook.cluster.intake import IntakeLimits
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.records.history.search.copies import PAGE_ITEMS
+from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
+from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.life import CONVERGENCE_S, recover
-from raftbook.vocabulary.commands import CancelAll
-from raftbook.vocabulary.types import Side
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.machine import CLUSTER_NAME
+from raftbook.trials.simulation.world.replay import InvariantError
+from raftbook.trials.simulation.world.settings import ClusterSettings, founders_of
+from raftbook.vocabulary.commands import CancelAll, RaiseLevel
+from raftbook.vocabulary.types import NEWEST_LEVEL, Side
 from tests.engine.exchanges import limit
 from tests.trials.simulation.markets import acme_cluster, execute
 
@@ -50,3 +60,74 @@ def test_a_history_gets_an_entry_of_several_pages_that_a_snapshot_has_skipped():
         execute(cluster, cluster.settle(), CancelAll("alice"))
         assert cluster.checks.recoveries["a node takes the snapshot of a peer"] == 1
         assert cluster.checks.pasts.differences(cluster.nodes) == []
+
+
+def test_a_cluster_is_not_at_rest_while_a_node_believes_that_the_disk_of_a_peer_is_full():
+    """Such a node may refuse orders until the peer's next report."""
+    with acme_cluster() as cluster:
+        full, other = cluster.others(cluster.settle())
+        full.disk.capacity_bytes = full.disk.used_bytes()
+        cluster.wait(lambda: other.member.heard[full.node_id].report.storage_full)
+        cluster.network.link_delay_s[full.node_id, other.node_id] = (1.0, 1.0)
+        full.disk.capacity_bytes = None
+        recover(cluster, [])
+        assert not other.member.heard[full.node_id].report.storage_full
+
+
+def test_a_leader_whose_votes_came_far_apart_has_its_whole_time_to_reach_a_majority():
+    with acme_cluster(member_count=4) as cluster:
+        old = cluster.settle()
+        candidate, early, late = cluster.others(old)
+        term = old.raft.term
+        cluster.network.message_filter = lambda sender, _, message: (
+            sender == candidate.node_id or not isinstance(message, VoteRequest)
+        )
+        old.kill()
+        cluster.wait(lambda: candidate.raft.term > term)
+        cluster.network.link_delay_s[late.node_id, candidate.node_id] = (1.0, 1.0)
+        cluster.run_for(0.05)
+        cluster.network.cut_off(early.node_id)
+        cluster.wait(lambda: candidate.leads)
+        cluster.wait(lambda: not candidate.leads)
+
+
+def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members():
+    """An observer that the log does not name is no member from then on, and its orders get no answer."""
+    with acme_cluster(founders=founders_of(3), earlier_releases=3, earlier_level=1) as cluster:
+        cluster.settle()
+        stranger = cluster.add_node()
+        for node in cluster.others(stranger):
+            node.kill()
+            node.newest_level = NEWEST_LEVEL
+            node.start()
+            cluster.settle()
+        cluster.run_for(1.0)
+        execute(cluster, cluster.settle(), RaiseLevel(NEWEST_LEVEL))
+        assert not cluster.table
+        assert HeavyTrader(cluster).contest() > 0
+        assert stranger not in cluster.members
+
+
+@pytest.mark.parametrize("was_copied", [True, False])
+def test_a_loss_that_only_a_recovered_cluster_knows_of_is_excused_only_after_a_copy(was_copied):
+    with SimulatedCluster(seed=1, settings=ClusterSettings(founders=founders_of(3)), checks=AccidentChecks) as cluster:
+        leader = cluster.settle()
+        cluster.run_for(1.0)
+        old_files = {node: node.disk.contents() for node in cluster.others(leader)}
+        leader.run(lambda: leader.enter([CancelAll("alice")]))
+        cluster.run_for(1.0)
+        cluster.network.cut_off(leader.node_id)
+        leader.kill()
+        StorageFolder(leader.disk, CLUSTER_NAME, leader.node_id, 1).begin_anew("b" * 32, (leader.node_id,))
+        for node, files in old_files.items():
+            node.kill()
+            node.wipe()
+            for name, data in files.items():
+                node.disk.put(name, data)
+        for node in cluster.nodes.values():
+            node.start()
+        cluster.run_for(5.0)
+        cluster.checks.has_copies = was_copied
+        with nullcontext() if was_copied else pytest.raises(InvariantError, match="leads without"):
+            cluster.checks.finished()
+        assert cluster.checks.beyond_help == ({NOT_KNOWN} if was_copied else set())

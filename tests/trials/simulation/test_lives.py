@@ -32,7 +32,7 @@ OUT_OF_REACH = {
         *(f"too_many_{what}" for what in ("keys", "nodes", "voters", "transfers", "matches", "sessions")),
     },
     "events": {"session_forgotten"},
-    "recoveries": {"an entry is cut"},
+    "recoveries": set(),
 }
 """What the default run does not see. If something new is missing, teach the workload; do not add it here."""
 
@@ -53,7 +53,7 @@ def test_the_default_run_keeps_every_promise_and_reaches_what_it_should():
 def test_small_and_large_seeds_draw_each_feature_with_each_other_and_without_it(first):
     mixes = [draw_mix(seed).features for seed in range(first, first + 60)]
     for one in Feature:
-        for other in set(Feature) - {one}:
+        for other in set(Feature) - {one} - ({Feature.FIX} if one is Feature.CROWDED_FIX else set()):
             assert {other in features for features in mixes if one in features} == {True, False}, (one, other)
 
 

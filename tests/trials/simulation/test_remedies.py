@@ -11,8 +11,7 @@ import pytest
 
 import hatch_build
 import raftbook.trials.simulation
-from raftbook.trials.simulation.remedies import REMEDIES, REMEDY_STEPS, as_markdown, find, without
-from tests.support.effort import IS_LONG
+from raftbook.trials.simulation.remedies import REMEDIES, as_markdown, find, without
 
 pytestmark = pytest.mark.campaign
 
@@ -41,16 +40,8 @@ def case_of(remedy):
 
 
 @pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
-def test_without_it_some_seed_breaks_a_promise(remedy):
+def test_some_life_breaks_a_promise_without_it_and_keeps_all_with_it(remedy):
     assert find(remedy, hint=SEEDS[remedy.name]).seed is not None
-
-
-LIVES = list(dict.fromkeys((remedy.life, remedy.focus, SEEDS[remedy.name]) for remedy in REMEDIES))
-
-
-@pytest.mark.parametrize(("life", "focus", "seed"), LIVES if IS_LONG else LIVES[::6])
-def test_with_it_none_of_those_seeds_does(life, focus, seed):
-    life(seed, steps=REMEDY_STEPS, focus=focus)
 
 
 def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():

@@ -298,20 +298,21 @@ class NaiveSessions:
         """The event has just happened."""
         if not self.sessions:
             return
-        number, by_id = self._records.event_count, {order.order_id: order for order in self._records.orders}
+        number = self._records.event_count
         if isinstance(event, Trade):
             terms = (event.trade_id, event.price, event.quantity)
             for order_id, fill in (
                 (event.maker_order_id, Fill(*terms, True, event.auction, event.maker_fee, event.maker_fee_asset)),
                 (event.taker_order_id, Fill(*terms, False, event.auction, event.taker_fee, event.taker_fee_asset)),
             ):
-                order = by_id[order_id]
+                order = self._order(order_id)
+                assert order is not None
                 is_filled = order.leaves_quantity == 0 and order.runs_out is None
                 state = replace(order.state(), status=OrderStatus.FILLED) if is_filled else order.state()
                 self._report_order(event.kind, order=state, fill=fill)
         elif isinstance(event, OrderEvent) and not event.duplicate:
             if event.reason is not Reason.ICEBERG_REFRESH:
-                former_name = self._give_name(event, by_id.get(event.order.order_id))
+                former_name = self._give_name(event, self._order(event.order.order_id))
                 self._report_order(event.kind, order=event.order, former_name=former_name, reason=event.reason)
         elif self.asked is not None:
             session, request = self.asked
@@ -326,6 +327,9 @@ class NaiveSessions:
             elif isinstance(event, MassCanceled):
                 count = min(event.canceled_count + (request.canceled_before or 0), LARGEST)
                 self._report([session], event.kind, number, canceled_count=count, **of_request)
+
+    def _order(self, order_id: int) -> NaiveOrder | None:
+        return next((order for order in reversed(self._records.orders) if order.order_id == order_id), None)
 
     def _give_name(self, event: OrderEvent, order: NaiveOrder | None) -> str | None:
         """Returns the name that the order has lost."""

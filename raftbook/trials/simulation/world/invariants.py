@@ -64,6 +64,8 @@ class _Seen:
     progress: tuple[int, int] = (0, 0)
     """Term and commit index."""
     applied_index: int = 0
+    elected: tuple[int, float] = (0, 0.0)
+    """The last term that it has led, and when it began to."""
 
 
 class Invariants:
@@ -157,6 +159,8 @@ class Invariants:
             seen.durable_ballot = (journal.term, journal.voted_for)
         if raft.leads:
             leader = self.leaders.setdefault(raft.term, name)
+            if seen.elected[0] != raft.term:
+                seen.elected = (raft.term, self._cluster.scheduler.now)
             require(leader == name, f"{leader} and {name} both lead term {raft.term}")
             require(name in raft.voters, f"{name} leads, though only {raft.voters} vote")
             self._committed(node, raft.commit_index)
@@ -206,7 +210,10 @@ class Invariants:
         for peer in self._cluster.network.reaching(node.node_id):
             self.message_received(node, peer)
         if node.raft.leads and self._is_alone(node):
-            raise InvariantError(f"{node.node_id} has heard from no majority for long and still leads")
+            # Some of the votes that elected it may be old, so a new leader's time counts from its election.
+            term, elected_at = self._seen[node.node_id].elected
+            is_new = term != node.raft.term or not self._is_long_ago(node, elected_at)
+            require(is_new, f"{node.node_id} has heard from no majority for long and still leads")
 
     def _is_alone(self, node: Machine) -> bool:
         """For longer than a leader may go without a majority, it has not heard from one."""
@@ -214,8 +221,11 @@ class Invariants:
         heard, voters = self._seen[node.node_id].heard, node.raft.voters
         # Whoever has just got a vote has answered lately.
         times = sorted([now if voter == node.node_id else heard.setdefault(voter, now) for voter in voters])
+        return self._is_long_ago(node, times[(len(voters) - 1) // 2])
+
+    def _is_long_ago(self, node: Machine, moment: float) -> bool:
         fallback_s = self._cluster.settings.raft.fallback_timeout_s / node.clock_rate
-        return now - times[(len(voters) - 1) // 2] > fallback_s + STEP_DOWN_SLACK_S
+        return self._cluster.scheduler.now - moment > fallback_s + STEP_DOWN_SLACK_S
 
     def message_received(self, node: Machine, peer: str) -> None:
         self._seen[node.node_id].heard[peer] = self._cluster.scheduler.now

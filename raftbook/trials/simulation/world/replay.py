@@ -26,7 +26,7 @@ from raftbook.vocabulary import decode_command, decode_entry
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest
 from raftbook.vocabulary.events import LevelEvent
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import ACCOUNT_LIMITS_LEVEL, NO_ORIGIN, NO_WORK_LIMITS, TAPE_LEVEL
+from raftbook.vocabulary.types import NO_ORIGIN, TAPE_LEVEL
 
 _OPS: Final[dict[type, str]] = {kind: op for op, kind in (*COMMANDS.items(), *SESSION_COMMANDS.items())}
 
@@ -76,8 +76,6 @@ def replay(
         applied = state.apply(index, raw_entry)
         executed = Entry(0, ()) if entry is None else _executed_part(entry, applied)
         commands.update(op for run in executed.runs for command in run.commands for op in _ops_of(command))
-        if settings.proves_fairness and naive.feature_level >= ACCOUNT_LIMITS_LEVEL and entry is not None:
-            naive.work_limits, entry = NO_WORK_LIMITS, executed
         expected = [] if entry is None else naive.apply(index, entry)
         for seen, serial in zip_longest(applied, expected):
             if seen is None or _without_words(seen) != serial:

@@ -52,8 +52,6 @@ class ClusterSettings(NamedTuple):
     """Monotonic clocks run too fast or too slow by up to this share."""
     has_feeds: bool = False
     """Whether the nodes keep a feed, for an instance."""
-    proves_fairness: bool = False
-    """Whether the results of feature level 6 must be those of an oracle without any limit of work."""
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:

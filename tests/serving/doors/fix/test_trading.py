@@ -316,6 +316,21 @@ async def test_a_resent_mass_cancel_runs_again_when_no_kept_report_has_answered_
         await check(client, [cancel_all + "|97=Y"], "150=4|11=b", "35=r|533=1")
 
 
+async def test_a_resent_reject_names_its_order_only_while_the_earlier_reports_are_kept():
+    async with Venue() as venue:
+        venue.shrink(1)
+        client = await venue.log_on(target="RAFTBOOK")
+        await check(client, [BUY.format("a").replace("38=5", "38=500")], "150=0")
+        await check(client, ["35=G|11=b|41=a|38=400", "35=G|11=c|41=b|38=300"], "150=5", "150=5")
+        for _ in range(5):
+            sell(venue, 1)
+        await check(client, ["35=F|11=late|41=b"], *["150=F"] * 5, "35=9|37=1|41=c")
+        while venue.node.state.exchange.sessions.get(1).outbox.first <= 3:
+            sell(venue, 1)
+            await check(client, [], "150=F")
+        await check(client, ["35=2|7=13|16=13"], "35=9|11=late|37=NONE")
+
+
 async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
     async with Venue() as venue:
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"

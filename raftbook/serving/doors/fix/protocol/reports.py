@@ -1,7 +1,8 @@
 """Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
 
 A message follows from the outbox, so every node makes the same one, also for a resend. Only a route that the log does
-not have is known to one connection alone. And a reject loses its order with the reports that named it.
+not have is known to one connection alone.
+A resent reject names its order only while the order's earlier reports are kept.
 """
 
 from __future__ import annotations
