@@ -114,7 +114,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         recovery_s, convergence_s = recover(cluster, clients)
         finish(cluster, of_fix)
         honest_wait = max((trader.contest() for trader in heavy), default=0)
-        cluster.settle()
+        come_to_rest(cluster)
         for instance in instances:
             instance.finish()
         checks.finished()
@@ -167,6 +167,12 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
         cluster.wait(partial(_have_executed, cluster, origin, sequence), timeout_s=COMMIT_S)
     cluster.settle()
     return recovered_at - healed_at, converged_at - healed_at
+
+
+def come_to_rest(cluster: SimulatedCluster) -> None:
+    """A last command may be entered while the cluster settles."""
+    cluster.settle()
+    cluster.wait(lambda: cluster.is_healthy and not any(node.has_work_left for node in cluster.members))
 
 
 def _knows_full_disk(cluster: SimulatedCluster, node: SimulatedNode) -> bool:

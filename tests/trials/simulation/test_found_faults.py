@@ -12,7 +12,7 @@ from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
-from raftbook.trials.simulation.life import CONVERGENCE_S, recover
+from raftbook.trials.simulation.life import CONVERGENCE_S, come_to_rest, recover
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME
 from raftbook.trials.simulation.world.replay import InvariantError
@@ -89,6 +89,17 @@ def test_a_leader_whose_votes_came_far_apart_has_its_whole_time_to_reach_a_major
         cluster.network.cut_off(early.node_id)
         cluster.wait(lambda: candidate.leads)
         cluster.wait(lambda: not candidate.leads)
+
+
+def test_a_life_ends_only_when_its_last_order_is_executed():
+    """The logs are equal while that order is still on its way to the leader."""
+    with acme_cluster() as cluster:
+        follower, _ = cluster.others(cluster.settle())
+        cluster.run_for(1.0)
+        follower.enter([CancelAll("alice")])
+        assert cluster.is_healthy
+        come_to_rest(cluster)
+        cluster.checks.finished()
 
 
 def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members():
