@@ -1,6 +1,9 @@
 # `make demo` runs the demo, `make test` the quick tests. Each target creates the virtual environment if it is missing.
 
-BIN := .venv/bin
+# `make test PYTHON=python3.11 VENV=/tmp/other` uses another Python. Without it, the newest one is taken.
+PYTHON := python3.15 python3.14 python3.13 python3.12 python3.11 python3
+VENV := .venv
+BIN := $(VENV)/bin
 BENCH := all --against stock
 CHAOS := --seeds 1-20
 FIX_FAILOVER :=
@@ -15,22 +18,22 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: demo test test-system test-campaigns test-slow soak lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	test-deploy fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
-demo: .venv/ready
+demo: $(VENV)/ready
 	$(BIN)/raftbook demo
 
 # The three tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
 PYTEST := $(BIN)/python -m pytest --dist loadgroup
-test: .venv/collected
+test: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m quick
 
-test-system: .venv/collected
+test-system: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m system
 
-test-campaigns: .venv/collected
+test-campaigns: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m campaign
 
 # Both in one run, which is faster: some tests wait, while others compute.
-test-slow: .venv/collected
+test-slow: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m "system or campaign"
 
 # Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
@@ -38,26 +41,26 @@ test-deploy: .venv/ready
 	$(BIN)/python -m tests.deploy.operations
 
 # Runs the random tests with new seeds, on one core. It prints each failure as a command that repeats it.
-soak: .venv/ready
+soak: $(VENV)/ready
 	$(BIN)/python -m tools.soak --minutes $(MINUTES)
 
 # pytest compiles the tests when it first sees them. Without this step, each of its processes would do so.
-.venv/collected: .venv/ready
+$(VENV)/collected: $(VENV)/ready
 	$(BIN)/python -m pytest --collect-only --quiet --quiet > $@.log || { cat $@.log; exit 1; }
 	@touch $@
 
-lint: .venv/ready
+lint: $(VENV)/ready
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/python tools/generate.py --check
 
-types: .venv/ready
+types: $(VENV)/ready
 	$(BIN)/mypy
 	$(BIN)/mypy tools/generate.py tools/soak.py tools/pages/declarations.py
 
 # Lints the JavaScript of the pages, and checks its types. Needs Node.js and npm.
 PAGES_BIN := tools/pages/node_modules/.bin
-check-pages: .venv/ready tools/pages/node_modules/ready
+check-pages: $(VENV)/ready tools/pages/node_modules/ready
 	$(PAGES_BIN)/biome lint --config-path tools/pages --error-on-warnings raftbook
 	$(BIN)/python -m tools.pages.declarations
 	$(PAGES_BIN)/tsc --project tools/pages
@@ -68,31 +71,31 @@ tools/pages/node_modules/ready: tools/pages/package.json tools/pages/package-loc
 	@touch $@
 
 # Writes site/. Open site/index.html; it needs no server and no network.
-docs: .venv/ready
+docs: $(VENV)/ready
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build --strict
 
 # Serves the pages at http://127.0.0.1:8000 while you write, and builds them again after each change.
-docs-serve: .venv/ready
+docs-serve: $(VENV)/ready
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs serve
 
 # BENCH="cluster --seconds 30" measures only that.
-bench: .venv/ready
+bench: $(VENV)/ready
 	$(BIN)/raftbook bench $(BENCH)
 
 # SIMULATE="--seed 7 --story" shows every message of one run.
-simulate: .venv/ready
+simulate: $(VENV)/ready
 	$(BIN)/raftbook simulate $(SIMULATE)
 
 # Finds a seed that fails without each remedy, and writes the table of DESIGN.md. Takes some minutes.
-remedies: .venv/ready
+remedies: $(VENV)/ready
 	$(BIN)/raftbook simulate --remedies --write raftbook/trials/simulation/DESIGN.md
 
 # CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens.
-chaos: .venv/ready
+chaos: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)
 
 # QuickFIX trades for ten minutes while its node and the leader are killed. FIX_FAILOVER="--rounds 2 --round-s 10" is shorter.
-fix-failover: .venv/ready
+fix-failover: $(VENV)/ready
 	$(BIN)/python -m tests.system.fix_engines.installation
 	$(BIN)/python -m tests.system.fix_engines.failover $(FIX_FAILOVER)
 
@@ -101,19 +104,19 @@ distance: .venv/ready
 	$(BIN)/python -m tests.system.distance $(DISTANCE)
 
 # Sends a real node what its OpenAPI document allows and forbids. FUZZ_API="--seed 7 --max-examples 20" repeats a run.
-fuzz-api: .venv/ready
+fuzz-api: $(VENV)/ready
 	$(BIN)/python -m tests.fuzzing $(FUZZ_API)
 
 # Puts one small fault at a time into a copy of the engine (mutants/), and lists the faults that no test notices. Takes an
 # hour on two cores, and continues where it was stopped. MUTANTS="raftbook.engine.trading.auction.*" tries those of one file;
 # `.venv/bin/mutmut show NAME` shows one.
-mutants: .venv/ready interpreted
+mutants: $(VENV)/ready interpreted
 	$(BIN)/mutmut run --max-children 2 $(MUTANTS)
 	$(BIN)/mutmut results
 
 # Compiles the engine with mypyc. This takes some minutes, and needs a C compiler. After that, this checkout runs the
 # compiled modules, even if you change their sources. `make compiled` compiles again, `make interpreted` removes them.
-compiled: .venv/ready interpreted
+compiled: $(VENV)/ready interpreted
 	$(BIN)/python hatch_build.py .
 
 interpreted:
@@ -123,33 +126,33 @@ interpreted:
 test-compiled: compiled
 	$(MAKE) test
 
-# Runs as plain Python the engine's scripts, digests and first lives, and all tests that cannot run compiled.
-test-interpreted: .venv/collected interpreted
-	$(PYTEST) --numprocesses 2 -m "quick or interpreted" -k "test_scripts or test_determinism or test_first_lives or interpreted"
+# Runs the tests that cannot run compiled.
+test-interpreted: $(VENV)/collected interpreted
+	$(PYTEST) --numprocesses 2 -m interpreted
 
-format: .venv/ready
+format: $(VENV)/ready
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
 # Keeps the locked versions that still fit; `make lock UPGRADE=--upgrade` renews them.
 LOCK := $(BIN)/uv pip compile --universal --python-version 3.11 --generate-hashes --no-config --quiet \
 	--custom-compile-command "make lock" $(UPGRADE)
-lock: .venv/ready
+lock: $(VENV)/ready
 	$(LOCK) --output-file requirements-installer.lock --group installer
 	$(LOCK) pyproject.toml --output-file requirements.lock --extra postgres
 	$(LOCK) pyproject.toml --output-file requirements-dev.lock --group dev --extra bench --extra parquet --extra postgres --constraint requirements.lock
 
 clean: interpreted
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
 
 # Created again whenever one of these files has changed. uv takes a tenth of pip's time. If uv cannot reach the package
 # index that pip is configured for, pip installs the packages.
-.venv/ready: requirements-dev.lock requirements-installer.lock pyproject.toml
-	@for python in python3.13 python3.12 python3.11 python3; do \
-		$$python -c 'import sys, venv, ensurepip; sys.exit(not (3, 11) <= sys.version_info < (3, 14))' 2>/dev/null || continue; \
-		exec $$python -m venv --clear .venv; \
+$(VENV)/ready: requirements-dev.lock requirements-installer.lock pyproject.toml
+	@for python in $(PYTHON); do \
+		$$python -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
+		exec $$python -m venv --clear $(VENV); \
 	done; \
-	echo 'raftbook needs Python 3.11, 3.12 or 3.13 with its venv module (on Debian: apt-get install python3-venv).' >&2; exit 1
+	echo 'raftbook needs Python 3.11 or newer with its venv module (on Debian: apt-get install python3-venv).' >&2; exit 1
 	$(BIN)/python -m pip install --quiet --require-hashes --requirement requirements-installer.lock
 	$(BIN)/uv pip install --quiet --compile-bytecode --python $(BIN)/python --require-hashes --requirement requirements-dev.lock \
 		|| $(BIN)/python -m pip install --quiet --no-deps --require-hashes --requirement requirements-dev.lock

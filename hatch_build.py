@@ -322,8 +322,8 @@ class CompiledHook(BuildHookInterface[Any]):
         if not project.python_constraint.contains(python):
             versions = re.findall(r"Python :: (3\.\d+)", " ".join(project.classifiers))
             self.app.abort(
-                f"raftbook: this is Python {python}, and raftbook needs one of {', '.join(versions)}. Create the "
-                f"virtual environment with one of them, for example: python{versions[-1]} -m venv --clear venv"
+                f"raftbook: this is Python {python}, and raftbook needs {versions[0]} or newer. Create the "
+                f"virtual environment with such a version, for example: python{versions[-1]} -m venv --clear venv"
             )
 
     def _reason_not_to_compile(self) -> str:

@@ -134,14 +134,13 @@ def test_a_build_that_must_compile_fails_where_it_cannot(monkeypatch, capfd):
     assert "RAFTBOOK_COMPILED=1 requires a compiled engine, but there is no" in capfd.readouterr().err
 
 
-@pytest.mark.parametrize("python", [(3, 10, 19), (3, 14, 0)])
 @pytest.mark.parametrize("step", [requirements_of_a_build, initialize])
-def test_a_python_that_is_not_supported_is_refused_before_anything_is_compiled(monkeypatch, capfd, python, step):
+def test_a_python_that_is_too_old_is_refused_before_anything_is_compiled(monkeypatch, capfd, step):
     monkeypatch.setenv(hatch_build.SWITCH, "0")
-    monkeypatch.setattr(sys, "version_info", python)
+    monkeypatch.setattr(sys, "version_info", (3, 10, 19))
     with pytest.raises(SystemExit):
         step()
-    assert "raftbook needs one of 3.11, 3.12, 3.13" in capfd.readouterr().err
+    assert "raftbook needs 3.11 or newer" in capfd.readouterr().err
 
 
 def test_an_editable_install_is_never_compiled(monkeypatch):

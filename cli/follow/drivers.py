@@ -84,7 +84,8 @@ class Sqlite:
     @contextlib.contextmanager
     def transaction(self) -> Iterator[None]:
         try:
-            self._connection = self._connection or sqlite3.connect(self.name, _LOCK_S, isolation_level=None)
+            if self._connection is None:
+                self._connection = sqlite3.connect(self.name, timeout=_LOCK_S, isolation_level=None)
             with self._connection:
                 self._connection.execute("BEGIN IMMEDIATE")
                 yield

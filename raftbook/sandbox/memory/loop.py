@@ -134,9 +134,14 @@ class InlineLoop(Runner):
     def _settle(self, awaited: asyncio.Task[Any] | None) -> None:
         # In a notebook, another loop runs in this thread. It stands still during the call, as during any other one.
         outer = asyncio._get_running_loop()  # noqa: SLF001 (asyncio exports it for other loops)
+        caller = None if outer is None else asyncio.current_task(outer)
         self._loop.awaited, self._loop.gives_up_at = awaited, self._loop.now + LONGEST_WAIT_S
+        if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
+            asyncio._leave_task(outer, caller)  # noqa: SLF001 (as above)
         try:
             asyncio._set_running_loop(None)  # noqa: SLF001 (as above)
             self._loop.run_forever()
         finally:
             asyncio._set_running_loop(outer)  # noqa: SLF001 (as above)
+            if outer is not None and caller is not None:
+                asyncio._enter_task(outer, caller)  # noqa: SLF001 (as above)

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Coroutine, Iterable
 from email.utils import formatdate
 from functools import cache, lru_cache
-from http import HTTPStatus
 from typing import Final
 
 from starlette.types import ASGIApp
@@ -15,6 +14,7 @@ from starlette.types import ASGIApp
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import ProblemError
 from raftbook.serving.server.formats.problems import problem_response
+from raftbook.serving.server.formats.statuses import phrase_of
 from raftbook.serving.server.quota import Share
 
 _CONTROL_CHARACTERS: Final = bytes([*range(0x09), *range(0x0A, 0x20), 0x7F])
@@ -27,7 +27,7 @@ def _date(unix_time_s: int) -> bytes:
 
 @cache
 def _status_line(status: int) -> bytes:
-    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode()
+    return f"HTTP/1.1 {status} {phrase_of(status)}".encode()
 
 
 def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> bytes:

@@ -128,7 +128,7 @@ async def test_requests_one_after_the_other_on_one_connection_add_nothing_up():
         for _ in range(4):
             writer.write((POST + b"content-length: %d\r\n\r\n[" % HALF + b" " * (HALF - 2) + b"]") * 2 + REQUEST)
             await asyncio.wait_for(reader.readuntil(b'"alive"}'), PATIENCE_S)
-            assert await answer((reader, writer), too_large) == b"HTTP/1.1 413 Request Entity Too Large"
+            assert await answer((reader, writer), too_large) == b"HTTP/1.1 413 Content Too Large"
             assert await answer((reader, writer), b" " * (3 * HALF) + REQUEST) == b"HTTP/1.1 200 OK"
         assert server.figures().held_body_bytes == server.figures().refused_bodies == 0
 

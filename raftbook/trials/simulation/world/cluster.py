@@ -61,6 +61,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
 
     def __exit__(self, *_exception: object) -> None:
         use_clock(self._clock_before)
+        self.checks.pasts.close()
 
     def _clock(self) -> float:
         """PySyncObj has one clock for all nodes here, so it shows the time of the node that runs now."""

@@ -315,7 +315,6 @@ class Invariants:
         members = self._cluster.members
         odd = self.pasts.differences(node.node_id for node in members)
         require(not odd, f"{odd} tell another past than the other nodes")
-        self.pasts.close()
         last = max(self.decided, default=0)
         for node in members:
             name, journal = node.node_id, node.journal
