@@ -37,7 +37,7 @@ test-slow: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m "system or campaign"
 
 # Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
-test-deploy: .venv/ready
+test-deploy: $(VENV)/ready
 	$(BIN)/python -m tests.deploy.operations
 
 # Runs the random tests with new seeds, on one core. It prints each failure as a command that repeats it.
@@ -100,7 +100,7 @@ fix-failover: $(VENV)/ready
 	$(BIN)/python -m tests.system.fix_engines.failover $(FIX_FAILOVER)
 
 # Measures orders and failovers with 1, 40 and 150 ms between the nodes. DISTANCE="--round-trip-ms 80" measures your own.
-distance: .venv/ready
+distance: $(VENV)/ready
 	$(BIN)/python -m tests.system.distance $(DISTANCE)
 
 # Sends a real node what its OpenAPI document allows and forbids. FUZZ_API="--seed 7 --max-examples 20" repeats a run.

@@ -27,6 +27,7 @@ def _temporary_store() -> Store:
     folder = tempfile.mkdtemp()
     store = Store(Path(folder) / "history.sqlite", is_durable=False)
     weakref.finalize(store, shutil.rmtree, folder)
+    weakref.finalize(store, store._connection.close)  # Tests read it after their node has stopped.
     return store
 
 

@@ -144,9 +144,9 @@ class Stranger:
         }
         hello = Hello(**(fields | changes))  # type: ignore[arg-type]
         self.write(encode(hello), epoch=HANDSHAKE_EPOCH)
-        if hello.protocol_version in (CLUSTER_ID_VERSION, SETTINGS_VERSION):
+        if CLUSTER_ID_VERSION <= hello.protocol_version <= PROTOCOL_VERSION:
             self.write(encode(ClusterNotice()), epoch=HANDSHAKE_EPOCH)
-        if hello.protocol_version == SETTINGS_VERSION:
+        if SETTINGS_VERSION <= hello.protocol_version <= PROTOCOL_VERSION:
             self.write(encode(Settings()), epoch=HANDSHAKE_EPOCH)
 
     async def next_payload(self) -> bytes | None:
