@@ -25,9 +25,10 @@ ALWAYS_AT_WORK = {
     "cluster/node/own_record.py",
     "basics/garbage_collector.py",
     "cluster/node/snapshots.py",
+    "security/logs.py",
     "vocabulary/types.py",
 }
-"""Types, and what a node does every 10 ms. On a slow machine, an order takes longer than that."""
+"""Types, and what a node does every 10 ms. On a slow machine, an order takes longer, and the node logs that."""
 WITH_A_FAST_DISK = {"cluster/replication/membership.py"}
 """Only then does the node ask whether the other voters are a majority."""
 

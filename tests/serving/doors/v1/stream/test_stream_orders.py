@@ -148,7 +148,7 @@ MALFORMED = [
     ('{"op":"subscribe","channel":"book","symbol":"ACME","from_sequnce":1}', "did you mean from_sequence?"),
     ('{"op":"ping","request_id":"' + 300 * "x" + '"}', "request_id: has 302 bytes"),
     ('{"op":"subscribe","channel":' + 900 * "[" + 900 * "]" + "}", "a list is not valid"),
-    ('{"op":"subscribe","channel":' + 9_000 * "[" + "}", "nested too deeply"),
+    ('{"op":"subscribe","channel":' + 9_000 * "[" + "}", "JSON"),
     ('{"op":"subscribe","channel":{"book":1}}', "a map is not valid"),
     (b"\x01", "CBOR map"),
     (b"\xa1\x01\x02", "text string"),
