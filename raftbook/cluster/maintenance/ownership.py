@@ -1,14 +1,16 @@
 """Gives the files that root has written in a node's folder to the user of the node.
 
 Under systemd, only root can reach that folder. So root rebuilds, recovers and restores the node.
+The user can replace any part of the folder's path meanwhile. So the path is resolved once, before root begins.
 """
 
 from __future__ import annotations
 
 import os
+import shlex
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from raftbook.errors import StorageError
@@ -19,34 +21,67 @@ def keeping_owner(folder: Path) -> Iterator[None]:
     """Afterwards, root's files in `folder` belong to its earlier owner, or else to the owner of its parent.
 
     This holds also if the block fails. It does nothing unless root runs it.
-    Raises StorageError if an owner cannot be changed.
+    Raises StorageError if an owner cannot be changed, or if `folder` links to a folder of another user.
     """
-    owner = _owner_of(folder) if os.geteuid() == 0 else None
-    try:
+    with ExitStack() as opened:
+        parent = None
+        if os.geteuid() == 0:
+            with suppress(OSError):  # The block creates the parent, or says what is wrong with it.
+                parent = _open(opened, folder.parent)
+        if parent is not None:
+            earlier = _earlier_folder(opened, folder.name, parent)
+            statuses = (os.fstat(descriptor) for descriptor in (earlier, parent) if descriptor is not None)
+            if owner := next((status for status in statuses if status.st_uid != 0), None):
+                opened.callback(_give_back, folder, parent, earlier, owner)
         yield
-    finally:
-        if owner is not None and folder.is_dir():
-            _give(folder, owner.st_uid, owner.st_gid)
 
 
-def _owner_of(folder: Path) -> os.stat_result | None:
-    for place in (folder, folder.parent):
-        with suppress(OSError):
-            if (status := place.stat()).st_uid != 0:
-                return status
+def _open(opened: ExitStack, path: Path | str, parent: int | None = None, flags: int = 0) -> int:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | flags, dir_fd=parent)
+    opened.callback(os.close, descriptor)
+    return descriptor
+
+
+def _earlier_folder(opened: ExitStack, name: str, parent: int) -> int | None:
+    """Opens the node's folder, if there is one. A user's link counts only if it leads to a folder of that user."""
+    with suppress(OSError):
+        return _open(opened, name, parent, os.O_NOFOLLOW)
+    with suppress(OSError):
+        target = _open(opened, name, parent)
+        if os.fstat(parent).st_uid in (0, os.fstat(target).st_uid):
+            return target
     return None
 
 
-def _give(folder: Path, user: int, group: int) -> None:
-    """Follows no link, since the user could point one at any file of root."""
+def _give_back(folder: Path, parent: int, earlier: int | None, owner: os.stat_result) -> None:
+    """Gives the earlier folder to `owner`, and also a new one that has taken its name."""
     try:
-        for _, _, names, descriptor in os.fwalk(folder):
-            for name in (*names, "."):
-                with suppress(FileNotFoundError):  # A running node has removed it.
-                    status = os.lstat(name, dir_fd=descriptor)
-                    if status.st_uid == 0 and (stat.S_ISDIR(status.st_mode) or status.st_nlink == 1):
-                        os.chown(name, user, group, dir_fd=descriptor, follow_symlinks=False)
+        if earlier is not None:
+            _give(earlier, owner)
+        with suppress(FileNotFoundError), ExitStack() as opened:
+            if earlier is None or not os.path.samestat(os.fstat(earlier), os.stat(folder.name, dir_fd=parent)):
+                mode = os.lstat(folder.name, dir_fd=parent).st_mode
+                if stat.S_ISLNK(mode):
+                    raise _failure(folder, owner, "it is a link to a folder that the user did not own")
+                if stat.S_ISDIR(mode):
+                    _give(_open(opened, folder.name, parent, os.O_NOFOLLOW), owner)
     except OSError as error:
-        raise StorageError(
-            f"cannot give {folder} to the user of the node: {error.strerror}; run `chown -R {user}:{group} {folder}`"
-        ) from error
+        raise _failure(folder, owner, error.strerror) from error
+
+
+def _give(folder: int, owner: os.stat_result) -> None:
+    """Follows no link, since the user could point one at any file of root."""
+    for _, _, names, descriptor in os.fwalk(dir_fd=folder):
+        for name in (*names, "."):
+            with suppress(FileNotFoundError):  # A running node has removed it.
+                status = os.lstat(name, dir_fd=descriptor)
+                if status.st_uid == 0 and (stat.S_ISDIR(status.st_mode) or status.st_nlink == 1):
+                    os.chown(name, owner.st_uid, owner.st_gid, dir_fd=descriptor, follow_symlinks=False)
+
+
+def _failure(folder: Path, owner: os.stat_result, reason: str | None) -> StorageError:
+    target = shlex.quote(os.path.realpath(folder))
+    return StorageError(
+        f"cannot give {folder} to the user of the node: {reason}; if {target} is the node's folder, run "
+        f"`chown -R {owner.st_uid}:{owner.st_gid} {target}`"
+    )
