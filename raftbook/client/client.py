@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from copy import copy
 from pathlib import Path
@@ -293,8 +293,10 @@ class RaftbookClient:
         now_ns = self.log_time_now
         delivery = Delivery([with_not_after(document, now_ns) for document in documents])
         submitting = Submitting(self._http, self._nodes, self._timeout_s, self._lines)
-        with self._leader.sending():
-            return await submitting.deliver(delivery, wait_s=float(wait_s))
+        with self._leader.sending() as reported:
+            reports = await submitting.deliver(delivery, wait_s=float(wait_s))
+            reported(reports[-1])
+        return reports
 
     def _documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
         return [as_document(command, self._http.new_id) for command in checked_commands(commands)]
@@ -316,10 +318,12 @@ class RaftbookClient:
         await self._choose_node()
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
         submitting = Submitting(self._http, self._nodes, self._timeout_s)
-        with self._leader.sending():
+        with self._leader.sending() as reported:
             reports = await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
             if not all(map(is_definite, reports)):
                 self._leader.doubt()
+            elif reports:
+                reported(reports[-1])
         return reports
 
     async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float = 0.0) -> list[Report]:
@@ -352,8 +356,9 @@ class RaftbookClient:
         node = self.at(self._nodes.current)
         reports = Pipeline(node, window=window, batch=batch, stall_timeout_s=stall_timeout_s).run(commands)
         try:
-            with self._leader.sending():
+            with self._leader.sending() as reported:
                 async for position, report in reports:
+                    reported(report)
                     self._nodes.heard(report["log_index"] or 0)
                     yield position, report
         finally:
@@ -1012,11 +1017,11 @@ class RaftbookClient:
         )
 
     @asynccontextmanager
-    async def _stay(self) -> AsyncIterator[None]:
+    async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
         if not self._http.is_closed:  # Otherwise the session says so.
             await self._choose_node()
-        with self._leader.sending():
-            yield
+        with self._leader.sending() as reported:
+            yield reported
 
     def _streams(self, *, wants_binary: bool = False) -> Streams:
         return Streams(self._http, self._nodes, self._encoding, self._learn_cluster, wants_binary=wants_binary)

@@ -75,15 +75,17 @@ class Session:
         *,
         max_outstanding: int = MAX_OUTSTANDING,
         cancel_on_disconnect: str | None = None,
-        stay: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+        stay: Callable[[], AbstractAsyncContextManager[Callable[[Report], None] | None]] = nullcontext,
         doubt: Callable[[], None] = lambda: None,
     ) -> None:
         """`stay` chooses the client's node, and keeps the client from leaving it while the session is open.
 
-        The session calls `doubt` if it ends while commands have no answer.
+        The session passes each report to the function that `stay` yields. It calls `doubt` if it stops waiting for a
+        command that may still be executed.
         """
         self._stay, self._doubt = stay, doubt
         self._staying = AsyncExitStack()
+        self._on_report: Callable[[Report], None] | None = None
         self.url = None
         self.reconnections = 0
         self._streams = streams
@@ -102,7 +104,7 @@ class Session:
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as staying:
-            await staying.enter_async_context(self._stay())
+            self._on_report = await staying.enter_async_context(self._stay())
             try:
                 connection = await self._streams.open()
             except StreamEndedError as error:
@@ -117,7 +119,7 @@ class Session:
         try:
             await self._close(waits=kind is None)
         finally:
-            if has_unanswered:
+            if has_unanswered or self._unanswered:
                 self._doubt()
             await self._staying.aclose()
 
@@ -307,6 +309,8 @@ class Session:
         self._streams.http.clock.has_passed(report.get("timestamp", 0))
         self._streams.nodes.heard(report.get("log_index") or 0)
         command.delivery.answered([0], [report])
+        if self._on_report is not None:
+            self._on_report(report)
         if command.future.done():
             return  # Canceled or timed out in this turn of the loop.
         if is_definite(report):
@@ -359,10 +363,14 @@ class Session:
             return
         if command.was_sent:
             command.delivery.lost([0])
-        doubt = command.delivery.is_in_doubt
-        command.future.set_exception(command.delivery.outcome_unknown(str(error)) if doubt else error)
+        if command.delivery.is_in_doubt:
+            self._doubt()
+            error = command.delivery.outcome_unknown(str(error))
+        command.future.set_exception(error)
 
     def _forget(self, command: _Command) -> None:
+        if command.future.cancelled() and (command.was_sent or command.delivery.is_in_doubt):
+            self._doubt()
         if command.timer is not None:
             command.timer.cancel()
         self._unanswered.pop(command.number, None)

@@ -10,6 +10,7 @@ from starlette.responses import JSONResponse
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.leader import AVOID_S, LOOK_EVERY_S, MOST_WAIT_S
+from raftbook.errors import OutcomeUnknownError
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node_app import NodeApp
 from tests.client.commands import new, numbered
@@ -170,7 +171,10 @@ async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
     assert venue.asked("/v1/orders")[0] == leader
 
 
-@pytest.mark.parametrize("under_way", ["session", "session left early", "pending", "unanswered"])
+@pytest.mark.parametrize(
+    "under_way",
+    ["session", "session left early", "timed out in a session", "canceled in a session", "pending", "unanswered"],
+)
 async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
     client = venue.client()
     await client.book("ACME")
@@ -184,6 +188,14 @@ async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
                 async with client.session() as session:
                     session.send(new("a1"))
                     raise KeyError
+        elif under_way.endswith("in a session"):
+            async with client.session() as session:
+                venue.nodes["n1"].disconnect("n1")
+                wait_s, patience_s = (0.5, 1) if under_way.startswith("timed out") else (1, 0.5)
+                with pytest.raises(OutcomeUnknownError if wait_s < patience_s else TimeoutError):
+                    await asyncio.wait_for(session.submit(new("a1"), wait_s=wait_s), patience_s)
+            venue.nodes["n1"].connect()
+            venue.nodes[leader].wait(0.1)
         elif under_way == "pending":
             venue.nodes["n1"].disconnect("n1")
             assert (await client.submit_once([new("a1")]))[0]["status"] == "pending"
@@ -196,6 +208,25 @@ async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
         assert taker_of(await client.submit(new("a2"))) == "n1"
 
     assert taker_of(await client.submit(new("a3"))) == leader
+
+
+@pytest.mark.parametrize("count", [0, 1])
+@pytest.mark.parametrize("way", ["session", "pipeline"])
+async def test_only_a_report_settles_a_doubt(venue, way, count):
+    client = venue.client()
+    await client.book("ACME")
+    leader = venue.depose("n1")
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(client.submit(new("a1")), ROUND_TRIP_S / 2)
+    if way == "session":
+        async with client.session() as session:
+            reports = [await session.submit(command) for command in numbered(count)]
+    else:
+        reports = [report async for _, report in client.pipeline(numbered(count))]
+    assert [*map(taker_of, reports)] == ["n1"] * count
+    await after_a_look(client)
+
+    assert taker_of(await client.submit(new("a2"))) == (leader if count else "n1")
 
 
 async def test_a_leader_that_refuses_orders_is_left_alone_for_a_while(venue):

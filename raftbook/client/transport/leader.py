@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from raftbook.client.transport.answers import Answer
@@ -130,21 +130,26 @@ class LeaderPreference:
         return is_quiet and self._may_leave and self._nodes.are_known
 
     @contextlib.contextmanager
-    def sending(self) -> Iterator[None]:
+    def sending(self) -> Iterator[Callable[[Mapping[str, object]], None]]:
         """Keeps the client at its node during the block, and afterwards if an exception leaves a command in doubt.
 
-        A node executes its commands in order. So a block that ends well settles all doubts from before its start.
+        The block passes the reports of its commands to the function that it gets. A node executes its commands in
+        order. So a report from the log settles all doubts from before the block.
         """
         earlier_doubts = self._doubts
+
+        def reported(report: Mapping[str, object]) -> None:
+            if self._settled_doubts < earlier_doubts and report["status"] != "pending" and report.get("log_index"):
+                self._settled_doubts = earlier_doubts
+
         self._senders += 1
         try:
-            yield
+            yield reported
         except BaseException:
             self.doubt()
             raise
         finally:
             self._senders -= 1
-        self._settled_doubts = max(self._settled_doubts, earlier_doubts)
 
     def doubt(self) -> None:
         """Notes that a command may still wait at the current node."""
