@@ -27,7 +27,8 @@ def read_master(file: Path) -> bytes:
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise ConfigError(
-            f"{file}: cannot be read ({reason}); copy it from another node, or remove hmac_master_file from [security]"
+            f"{file}: cannot be read ({reason}); copy it from another node, or remove hmac_master_file from "
+            "[security]; under systemd, install the drop-in deploy/hmac.conf"
         ) from error
     if len(master) < SHORTEST_MASTER:
         raise ConfigError(

@@ -15,8 +15,13 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.maintenance.joining import authority_of
+from raftbook.errors import CertificateError, ConfigError
+from raftbook.security.hmac_secrets import read_master
 from raftbook.serving.process.node_app import NodeApp
+from tests.support.certificates import make_certificates
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME
 
@@ -147,21 +152,28 @@ def test_compose_builds_its_image_once_and_never_pulls_it():
     assert sum("build" in service for service in own) == 1
 
 
-def test_a_node_reads_each_of_its_secrets_from_the_copies_that_the_unit_makes(tmp_path):
-    unit = (DEPLOY / "raftbook@.service").read_text().replace("%d", str(tmp_path))
-    (name,) = re.findall(r"^LoadCredential=(.*):/etc/raftbook/certs$", unit, re.MULTILINE)
-    copies = [tmp_path / f"{name}_{file}" for file in ("ca.pem", "n1.pem", "n1.key", "ca.key", "hmac.key")]
-    for copy in copies:
-        copy.touch()
-    secrets = '[security]\nca_key_file = "certs/ca.key"\nhmac_master_file = "/etc/raftbook/certs/hmac.key"'
-    config = tmp_path / "raftbook.toml"
-    config.write_text((DEPLOY / "raftbook.toml").read_text().replace("[security]", secrets))
+@pytest.mark.parametrize(
+    ("drop_in", "secrets"), [(None, set()), ("hmac.conf", {"hmac.key"}), ("ca-key.conf", {"ca.key"})]
+)
+def test_the_unit_and_its_drop_ins_name_each_file_that_the_node_gets(drop_in, secrets):
+    """A whole folder would skip symbolic links, and pass on keys that the node must not have."""
+    unit = "".join((DEPLOY / name).read_text() for name in ("raftbook@.service", drop_in) if name)
+    unit = unit.replace("%d", "/credentials").replace("%i", "n1")
+    names = {"ca.pem", "n1.pem", "n1.key", *secrets}
+    loaded = set(re.findall(r"^LoadCredential=(.*)$", unit, re.MULTILINE))
+    assert loaded == {f"{name}:/etc/raftbook/certs/{name}" for name in names}
     environment = dict(re.findall(r"^Environment=(\w+)=(.*)$", unit, re.MULTILINE))
-    environment["CREDENTIALS_DIRECTORY"] = str(tmp_path)
-    security = load_config(config, environment).security
-    assert [*security.tls_files("n1"), Path(security.ca_key_file), Path(security.hmac_master_file)] == copies
-    copies[-1].unlink()
-    assert load_config(config, environment).security.hmac_master_file == "/etc/raftbook/certs/hmac.key"
+    security = load_config(DEPLOY / "raftbook.toml", environment).security
+    read = {*map(str, security.tls_files("n1")), security.hmac_master_file, security.ca_key_file} - {None}
+    assert read == {f"/credentials/{name}" for name in names}
+
+
+def test_a_node_that_cannot_read_a_secret_names_its_drop_in(tmp_path):
+    ca_file = make_certificates(tmp_path, []).certificate_file("ca")
+    with pytest.raises(CertificateError, match=r"deploy/ca-key\.conf"):
+        authority_of(SecurityConfig(ca_file=str(ca_file), ca_key_file=str(tmp_path / "hidden")))
+    with pytest.raises(ConfigError, match=r"deploy/hmac\.conf"):
+        read_master(tmp_path / "hidden")
 
 
 def test_containers_come_back_after_a_reboot_of_their_host():
@@ -174,6 +186,10 @@ def test_containers_come_back_after_a_reboot_of_their_host():
 def test_systemd_has_no_objection_to_the_unit(tmp_path):
     unit = (DEPLOY / "raftbook@.service").read_text()
     (tmp_path / "raftbook@.service").write_text(unit.replace("/opt/raftbook/bin/raftbook", "/bin/true"))
+
+    (tmp_path / "raftbook@.service.d").mkdir()
+    for drop_in in ("hmac.conf", "ca-key.conf"):
+        shutil.copy(DEPLOY / drop_in, tmp_path / "raftbook@.service.d")
 
     def verified() -> str:
         command = ["systemd-analyze", "verify", "--man=no", str(tmp_path / "raftbook@n1.service")]

@@ -13,7 +13,6 @@ RAFTBOOK_LIMITS_MAX_BODY_BYTES, RAFTBOOK_RAFT_HEARTBEAT_S.
 from __future__ import annotations
 
 import importlib.resources
-import os
 import re
 from collections.abc import Iterator, Mapping
 from importlib.resources.abc import Traversable
@@ -101,7 +100,7 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     check_founding([*chain.from_iterable(founding.values())])
     values: dict[str, Any] = {name: value for name, (value, _) in single.items()}
     values["nodes"] = tuple(node for node, _ in nodes)
-    values["security"] = _with_credentials(with_paths_in(folder, security, security_table), environ)
+    values["security"] = with_paths_in(folder, security, security_table)
     values |= {name: tuple(command for command, _ in rows) for name, rows in founding.items()}
     values["schedules"] = schedules_of(document.rows("schedules"), [one.symbol for one in values["instruments"]])
     return Config(**values)
@@ -147,22 +146,6 @@ def with_paths_in(folder: Path, security: SecurityConfig, table: Table) -> Secur
     return msgspec.structs.replace(
         security, **{key: str(folder / path) for key, path in given.items() if path is not None}
     )
-
-
-def _with_credentials(security: SecurityConfig, environ: Mapping[str, str]) -> SecurityConfig:
-    """`security` with systemd's copies of its optional secrets, since the user of a unit cannot read the files.
-
-    With `LoadCredential=certs:/etc/raftbook/certs`, the copy of certs/ca.key is named certs_ca.key.
-    """
-    if "CREDENTIALS_DIRECTORY" not in environ:
-        return security
-    copies = {}
-    for key in ("ca_key_file", "hmac_master_file"):
-        if (path := getattr(security, key)) is not None:
-            copy = Path(environ["CREDENTIALS_DIRECTORY"], f"{Path(path).parent.name}_{Path(path).name}")
-            if os.path.exists(copy):  # noqa: PTH110 (it never raises)
-                copies[key] = str(copy)
-    return msgspec.structs.replace(security, **copies)
 
 
 def read_text(source: Path | Traversable, file: str) -> str:

@@ -68,7 +68,7 @@ def authority_of(security: SecurityConfig) -> Issued:
     """The CA, with the key that the configuration names. CertificateError if a file is unfit."""
     assert security.ca_file is not None
     assert security.ca_key_file is not None
-    remedy = "correct ca_key_file in [security], or remove it"
+    remedy = "correct ca_key_file in [security], or remove it; under systemd, install the drop-in deploy/ca-key.conf"
     return read_authority(Path(security.ca_file), Path(security.ca_key_file), remedy=remedy)
 
 
