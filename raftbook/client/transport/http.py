@@ -112,6 +112,12 @@ class HttpExchange:
         response = await self._authenticated(url, request, target, content or b"")
         if response.status_code == 401 and self.authenticator.refused(url, response.headers):
             response = await self._authenticated(url, request, target, content or b"")
+            if response.status_code == 401 and self.authenticator.heard(url, response.headers):
+                detail = (
+                    f"several nodes take turns at {url}, but a signature is valid for one node; its proxy must keep to "
+                    "one node (in nginx: `hash raftbook consistent;`, and no `backup`)"
+                )
+                raise ProblemError(401, "signature_invalid", detail)
         self.authenticator.heard(url, response.headers)
         return answer_of(url, response.status_code, response.headers, response.content)
 

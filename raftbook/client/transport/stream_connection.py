@@ -179,9 +179,12 @@ class Streams:
 
 
 async def open_connection(
-    http: HttpExchange, url: str, encoding: Encoding, *, wants_binary: bool, pings: bool = True
+    http: HttpExchange, url: str, encoding: Encoding, *, wants_binary: bool, pings: bool = True, retries: int = 2
 ) -> StreamConnection:
-    """Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed."""
+    """Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed.
+
+    It signs again up to `retries` times: once for another node, and once for another clock.
+    """
     from websockets import exceptions as errors  # noqa: PLC0415 (as above)
     from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)
 
@@ -201,8 +204,10 @@ async def open_connection(
             max_size=MAX_MESSAGE_BYTES,
         )
     except errors.InvalidStatus as error:
-        if error.response.status_code == 401 and http.authenticator.refused(url, error.response.headers):
-            return await open_connection(http, url, encoding, wants_binary=wants_binary, pings=pings)
+        if error.response.status_code == 401 and http.authenticator.refused(url, error.response.headers) and retries:
+            return await open_connection(
+                http, url, encoding, wants_binary=wants_binary, pings=pings, retries=retries - 1
+            )
         raise refusal(url, error.response.status_code, bytes(error.response.body or b"")) from error
     except LostAnswerError as error:
         raise unreachable({url: str(error)}) from error

@@ -18,11 +18,15 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ProblemError
 from raftbook.security.certificates import LEAF_DAYS, LOOPBACK_HOSTS
+from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
+from tests.client.commands import new
+from tests.support import keyed_venue
 from tests.support.certificates import files_of, make_certificates
 from tests.support.nginx import PAGE, behind_nginx
 from tests.support.raw_http import serving
 from tests.support.sample_orders import ACME
+from tests.support.signing_cluster import signing_cluster
 
 pytestmark = pytest.mark.system
 
@@ -146,3 +150,40 @@ async def test_a_proxy_that_wants_a_login_gets_that_of_the_url(tmp_path, certifi
             await client.add_instrument(ACME)
             async with client.feed("book", "ACME") as feed:
                 assert (await anext(feed))["type"] == "snapshot"
+
+
+@asynccontextmanager
+async def alice_behind_nginx(folder, certificates, *, down):
+    """A client that signs, and reaches three nodes only through nginx. Clients cannot reach the node `down`."""
+    async with signing_cluster() as cluster:
+        cluster.leader.execute(keyed_venue.ACME)
+        await cluster.close(down)
+        nodes = [url.removeprefix("http://") for url in cluster.urls.values()]
+        async with behind_nginx(nodes, folder, certificates) as port:
+            proxy = Proxied(port, certificates)
+            async with RaftbookClient(
+                proxy.url, api_key=format_key(keyed_venue.ALICE), ca_file=proxy.ca_file
+            ) as client:
+                yield client.at(proxy.url)
+
+
+@pytest.mark.parametrize("down", ["n1", "n2", "n3"])
+async def test_a_key_trades_through_it_whichever_node_is_down(tmp_path, certificates, down):
+    async with alice_behind_nginx(tmp_path, certificates, down=down) as client:
+        reports = [(await client.submit_once([new(f"a{number}")], wait_s=20))[0] for number in range(4)]
+        async with client.session() as session:
+            reports.append(await session.submit(new("b1")))
+    assert {report["status"] for report in reports} == {"accepted"}
+    assert len({report["origin"] for report in reports}) == 1
+
+
+async def test_a_client_says_so_if_nodes_take_turns(tmp_path, certificates, monkeypatch):
+    page = tmp_path / "balanced.md"
+    page.write_text(PAGE.read_text().replace("hash raftbook consistent;", ""))
+    monkeypatch.setattr("tests.support.nginx.PAGE", page)
+    async with alice_behind_nginx(tmp_path, certificates, down="n1") as client:
+        with pytest.raises(ProblemError, match="several nodes take turns"):
+            await client.orders(account="alice")
+        with pytest.raises(ProblemError) as refused:
+            await client.session().__aenter__()
+        assert refused.value.status == 401
