@@ -65,12 +65,15 @@ class TestNodes:
         ("urls", "start"),
         [
             ([DEFAULT_URL], "`raftbook node start --config single`"),
-            (["http://127.0.0.1:9101"], "`raftbook node start --config FILE --id ID`"),
-            ([DEFAULT_URL, "http://127.0.0.1:8102"], "`raftbook node start --config FILE --id ID`"),
+            (["http://127.0.0.1:8100"], "`raftbook instance start` if you are a participant"),
+            (
+                [DEFAULT_URL, "http://127.0.0.1:8102"],
+                "`raftbook node start --config FILE --id ID` if you operate the cluster",
+            ),
         ],
     )
     def test_a_configuration_is_named_only_where_the_user_may_have_none(self, urls, start):
-        assert f"start one with {start}," in str(unreachable(dict.fromkeys(urls, "refused")))
+        assert f" with {start}, or " in str(unreachable(dict.fromkeys(urls, "refused")))
 
 
 class TestDelivery:

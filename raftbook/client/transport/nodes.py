@@ -132,10 +132,15 @@ def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:
 def unreachable(reasons: dict[str, str]) -> UnreachableError:
     """The error for nodes that do not answer, with the reason for each URL."""
     where = ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
-    # At the default URL there may never have been a node. At any other, the user has a configuration.
-    which = "--config single" if list(reasons) == [DEFAULT_URL] else "--config FILE --id ID"
+    # At the default URL there may never have been a node. Any other URL may be that of a participant's instance.
+    start = (
+        "`raftbook node start --config single`"
+        if list(reasons) == [DEFAULT_URL]
+        else "`raftbook instance start` if you are a participant, or with `raftbook node start --config FILE --id ID` "
+        "if you operate the cluster"
+    )
     return UnreachableError(
-        f"no node answers at {where}; start one with `raftbook node start {which}`, or give the URL of another one "
+        f"no node answers at {where}; start one with {start}, or give the URL of another one "
         "(--url or RAFTBOOK_URL on the command line)",
         reasons,
     )
