@@ -74,7 +74,7 @@ class CertificateFolder:
 
     def renew(self, name: str, *, hosts: Sequence[str] | None, now: datetime, days: int | None) -> Written:
         """Writes a new certificate for the same key. It is valid from now on, for the usual time if `days` is None."""
-        authority, file = self.authority(), self.certificate_file(name)
+        authority, file = self.authority(is_known=True), self.certificate_file(name)
         (old, *_) = read_certificates(file, remedy=f"create it with `raftbook certs node {name} --folder {self.path}`")
         if name != AUTHORITY_NAME:
             if not certificates.is_signed_by(old, [authority.certificate]):
@@ -100,9 +100,11 @@ class CertificateFolder:
                     "that certificate again without this host"
                 )
 
-    def authority(self) -> Issued:
-        """The CA with its key."""
+    def authority(self, *, is_known: bool = False) -> Issued:
+        """The CA with its key. If a CA `is_known` to exist, an error does not advise creating another one."""
         remedy = f"create a CA with `raftbook certs init --folder {self.path}`, or give the folder of an existing one"
+        if is_known or os.path.exists(self.certificate_file(AUTHORITY_NAME)):  # noqa: PTH110 (it never raises)
+            remedy = "run this on the machine that has the cluster's ca.key, and give its folder with --folder"
         return read_authority(self.certificate_file(AUTHORITY_NAME), self.key_file(AUTHORITY_NAME), remedy=remedy)
 
     def certificate_files(self) -> list[Path]:

@@ -116,8 +116,20 @@ def test_neither_does_a_renewal_nor_one_that_is_made_before_the_other(tmp_path: 
     assert "n1.pem contains the name n3" in refusal("node", "n3", *folder)
 
 
+def test_a_machine_without_the_key_of_the_ca_is_not_told_to_create_another_ca(tmp_path: Path):
+    make_certificates(tmp_path, ["n1"]).key_file("ca").unlink()
+    for arguments, folder in (
+        (("renew", "n1"), tmp_path),
+        (("node", "n2"), tmp_path),
+        (("renew", "n1"), tmp_path / "x"),
+    ):
+        sentence = refusal(*arguments, "--folder", str(folder))
+        assert "run this on the machine that has the cluster's ca.key" in sentence
+        assert "certs init" not in sentence
+
+
 def test_without_the_ca_there_are_no_certificates(tmp_path: Path):
-    for arguments in (("node", "n1"), ("client", "alice"), ("renew", "n1")):
+    for arguments in (("node", "n1"), ("client", "alice")):
         sentence = refusal(*arguments, "--folder", str(tmp_path))
         assert (
             "ca.pem: cannot be read (no such file or directory); create a CA with `raftbook certs init --folder "
