@@ -78,7 +78,7 @@ def new_node_certificate(
     authority: Issued, node_id: str, hosts: Iterable[str], *, now: datetime, days: int = LEAF_DAYS
 ) -> Issued:
     """A certificate for a node. `hosts` are names and IP addresses. Raises CertificateError if one is neither."""
-    key, names = new_key(), _node_names(node_id, hosts)
+    key, names = new_key(), node_names(node_id, hosts)
     return Issued(
         _certificate(Kind.NODE, _subject(node_id), key.public_key(), *authority, now=now, days=days, names=names), key
     )
@@ -102,7 +102,7 @@ def requested_node_certificate(
     key = asked.public_key()
     if not is_valid or not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise CertificateError("the certificate request must be for an ECDSA key on P-256, and signed with that key")
-    names = _node_names(node_id, hosts)
+    names = node_names(node_id, hosts)
     return _certificate(Kind.NODE, _subject(node_id), key, *authority, now=now, days=LEAF_DAYS, names=names)
 
 
@@ -130,7 +130,7 @@ def renewed_certificate(
         raise CertificateError(
             f"only the certificate of a node has host names, but {name} is a {kind.value}; leave --host out"
         )
-    names = _node_names(name, hosts_of(certificate) if hosts is None else hosts) if kind is Kind.NODE else []
+    names = node_names(name, hosts_of(certificate) if hosts is None else hosts) if kind is Kind.NODE else []
     issuer, usual_days = (None, AUTHORITY_DAYS) if kind is Kind.AUTHORITY else (authority.certificate, LEAF_DAYS)
     days = usual_days if days is None else days
     subject, key = certificate.subject, certificate.public_key()
@@ -208,7 +208,8 @@ def _subject(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
-def _node_names(node_id: str, hosts: Iterable[str]) -> list[x509.GeneralName]:
+def node_names(node_id: str, hosts: Iterable[str]) -> list[x509.GeneralName]:
+    """The names in a node's certificate. Raises CertificateError if the id or a host is not valid."""
     if not NODE_ID_PATTERN.fullmatch(node_id):
         raise CertificateError(f"{node_id!r} is not a valid node id; use 1 to 32 of a-z 0-9 -, as in the configuration")
     names: list[x509.GeneralName] = [x509.DNSName(node_id)]

@@ -165,6 +165,27 @@ async def test_it_makes_its_own_key_and_gets_a_certificate(tmp_path):
     check_node_files(files, "n4", ["127.0.0.1"], now=datetime.now(UTC))
 
 
+async def test_its_certificate_has_its_own_loopback_address_and_further_hosts(tmp_path):
+    (port,) = free_ports(1)
+    wish = Wish(tmp_path / "new", api_address=f"127.0.0.13:{port}", hosts=("Exchange.example.com", "10.0.0.9"))
+    async with client_of(make_service(tmp_path / "ca")) as client:
+        node = await join_cluster(client, wish)
+    files = load_config(node.config_file, {}).security.tls_files("n4")
+    check_node_files(files, "n4", ["127.0.0.13", "exchange.example.com", "10.0.0.9"], now=datetime.now(UTC))
+
+
+async def test_further_hosts_that_it_cannot_get_are_refused_before_it_joins(tmp_path):
+    service, wish = make_service(tmp_path / "ca"), Wish(tmp_path / "new", hosts=("exchange.example.com",))
+    assert "leave out --host" in await refusal(make_service(), wish)
+    assert "--host needs an admin key" in await refusal(service, wish._replace(invitation="0" * 16))
+    assert "could be the id of another node" in await refusal(service, wish._replace(hosts=("n9",)))
+    assert "is not a valid host" in await refusal(service, wish._replace(hosts=("a.example,n1",)))
+    (wish.folder / "certs").mkdir()
+    for file in ("n3.pem", "n3.key"):
+        (tmp_path / "ca" / file).rename(wish.folder / "certs" / file.replace("n3", "n4"))
+    assert "n4.pem does not contain exchange.example.com" in await refusal(service, wish)
+
+
 async def test_a_node_that_is_gone_comes_back_under_its_id_and_addresses(tmp_path):
     service = make_service()
     service.disconnect("n2")

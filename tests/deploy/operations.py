@@ -206,9 +206,6 @@ class Operator:
         router.run("nft -f -", given=TRANSLATION.encode())
         self.nodes["n5"] = machine = self.new_machine("n5", "10.0.0.5")
         addresses = f"--peer-address {PUBLIC_NAME}:7101 --api-address {PUBLIC_NAME}:8101 "
-        refusal = machine.attempt(self.joining("n5", addresses)).stderr.decode()
-        assert "127.0.1.1" in refusal, refusal
-        say(f"  ok: without --listen-host: {refusal.strip()}")
         self.execute(machine, self.joining("n5", f"{addresses}--listen-host 0.0.0.0 "))
         self.check(voters=FOUNDERS)
         for node_id in ("n4", "n5"):

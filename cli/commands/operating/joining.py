@@ -26,7 +26,8 @@ from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_listen_host
 from raftbook.cluster.config.cluster import Config, NodeConfig, is_loopback, parse_address
 from raftbook.cluster.config.cluster_file import dumps, load_config, parse_config
-from raftbook.cluster.config.own_names import check_own_names
+from raftbook.cluster.config.own_names import loopback_warning
+from raftbook.cluster.maintenance.joining import hosts_for
 from raftbook.errors import (
     AddressInUseError,
     CertificateError,
@@ -69,6 +70,8 @@ class Wish(NamedTuple):
     listen_host: str | None = None
     config_file: Path | None = None
     """None: in `folder`. The certificates are beside it."""
+    hosts: tuple[str, ...] = ()
+    """Further hosts for its certificate."""
 
 
 class RefusedError(RaftbookError):
@@ -116,10 +119,11 @@ async def join_cluster(client: RaftbookClient, wish: Wish) -> Prepared:
     config = _own_config(wish, node_id, shared, old, taken)
     text = dumps(config)
     parse_config(text, file=f"the configuration of {node_id}", environ={})  # Checks the addresses.
-    if warning := check_own_names(config, node_id, "--listen-host 0.0.0.0"):
-        tell(f"warning: {warning}")
     own = config.node(node_id)
-    files = _Certificates(config_file.parent / "certs", own, invitation) if config.security.has_tls else None
+    setting = f'listen_host = "0.0.0.0" in the [[nodes]] table of {node_id} in {config_file}'
+    if warning := loopback_warning(own, setting):
+        tell(f"warning: {warning}")
+    files = _Certificates(config_file.parent / "certs", own, invitation, wish) if config.security.has_tls else None
     command = {"op": "add_node", "node_id": node_id, "peer_address": own.peer_address, "api_address": own.api_address}
     if wish.invitation is not None:
         command["invitation"] = wish.invitation
@@ -256,6 +260,8 @@ def _own_config(
     wish: Wish, node_id: str, shared: Config, old: Mapping[str, Any] | None, taken: Collection[str]
 ) -> Config:
     """`old` is what the cluster knows of a node that comes back. It keeps its addresses if they are this machine's."""
+    if wish.hosts and not shared.security.has_tls:
+        raise RefusedError("this cluster has no TLS, so the node needs no certificate; leave out --host")
     host = _own_host(shared)
     if wish.listen_host is not None:
         if wish.peer_address is None or wish.api_address is None:
@@ -335,7 +341,7 @@ class _Certificates:
     Raises CertificateError if there are none and no node can sign any.
     """
 
-    def __init__(self, path: Path, node: NodeConfig, invitation: Mapping[str, Any]) -> None:
+    def __init__(self, path: Path, node: NodeConfig, invitation: Mapping[str, Any], wish: Wish) -> None:
         self._folder = CertificateFolder(path)
         self._node_id = node_id = node.id
         self._authority = x509.load_pem_x509_certificate(invitation["ca_certificate"].encode())
@@ -345,16 +351,28 @@ class _Certificates:
             (found, *_) = read_certificates(authority_file, remedy="give another --data-dir")
             if found.public_key() != self._authority.public_key():
                 raise CertificateError(f"{authority_file} is the CA of another cluster; give another --data-dir")
-        if not self._is_there and not invitation["signs_certificates"]:
+        self._further = wish.hosts
+        if self._is_there:
+            if wish.hosts:
+                file = self._folder.certificate_file(node_id)
+                (found, *_) = read_certificates(file, remedy=f"copy it there, or move {node_id}.key away")
+                if lacking := _lacking(found, wish.hosts):
+                    raise CertificateError(f"{file} does not contain {lacking}; move it and {node_id}.key away")
+            return
+        self._hosts = hosts_for(node_id, node.api.host, wish.hosts)
+        if not invitation["signs_certificates"]:
+            options = " ".join(f"--host {host}" for host in dict.fromkeys((*node.client_hosts, *wish.hosts)))
             raise CertificateError(
                 "no node of the cluster can sign a certificate. Where the CA's key is, run `raftbook certs node "
-                f"{node_id} --host {node.api.host}`, copy ca.pem, {node_id}.pem and {node_id}.key to {path} on this "
+                f"{node_id} {options}`, copy ca.pem, {node_id}.pem and {node_id}.key to {path} on this "
                 f"machine, and run this again with --id {node_id}"
             )
-        hosts = certificates.LOOPBACK_HOSTS if is_loopback(node.api.host) else (node.api.host,)
-        if not self._is_there and node.fix_address is not None and parse_address(node.fix_address).host not in hosts:
+        if wish.hosts and wish.invitation is not None:
+            raise CertificateError("a join token cannot choose the hosts of a certificate; --host needs an admin key")
+        if node.fix_address is not None and parse_address(node.fix_address).host not in self._hosts:
             raise CertificateError(
-                f"the certificate of {node_id} will be for {', '.join(hosts)}; use that host in --fix-address"
+                f"the certificate of {node_id} will be for {', '.join(self._hosts)}; use that host in --fix-address, "
+                "or add the other one with --host"
             )
 
     async def obtain(self, node: RaftbookClient, *, at_least: int) -> None:
@@ -367,7 +385,14 @@ class _Certificates:
         key = certificates.new_key()
         path = f"/v1/cluster/nodes/{self._node_id}/certificate"
         request = certificates.new_request(key).decode()
-        answer = await node.get(path, {"request": request, "at_least": str(at_least)}, wait_s=READ_WAIT_S)
+        further = {"hosts": ",".join(self._further)} if self._further else {}
+        answer = await node.get(path, {"request": request, "at_least": str(at_least), **further}, wait_s=READ_WAIT_S)
         pem = cast("Mapping[str, str]", answer.document)["certificate"]
         issued = certificates.Issued(x509.load_pem_x509_certificate(pem.encode()), key)
+        if lacking := _lacking(issued.certificate, self._hosts):
+            raise CertificateError(f"the certificate from {node.url} does not contain {lacking}; upgrade that node")
         self._folder.keep(self._node_id, issued, self._authority)
+
+
+def _lacking(certificate: x509.Certificate, hosts: Collection[str]) -> str:
+    return ", ".join(host for host in hosts if not certificates.names_host(certificate, host))

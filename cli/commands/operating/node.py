@@ -109,6 +109,9 @@ def join(
     listen_host: str | None = options.text(
         "--listen-host", "IP", "Where it listens, if the machine does not have these addresses, as behind NAT."
     ),
+    hosts: list[str] | None = options.text(
+        "--host", "HOST", "A further name or IP address for its certificate. Can be repeated. Needs an admin key."
+    ),
     data_dir: Path = options.text(
         "--data-dir", "DIR", "The folder for its data, configuration and certificates.", default=Path("data")
     ),
@@ -133,7 +136,17 @@ def join(
     with first_contact(Access(url, **credentials)) as (access, invitation):
         if node_id is not None and invitation is None:  # A token cannot take the place of a node.
             ask_first(partial(consequences.of_joining_as, node_id), access, yes=yes)
-        wish = Wish(data_dir, node_id, peer_address, api_address, invitation, fix_address, listen_host, write_config)
+        wish = Wish(
+            data_dir,
+            node_id,
+            peer_address,
+            api_address,
+            invitation,
+            fix_address,
+            listen_host,
+            write_config,
+            tuple(hosts or ()),
+        )
         node = talk(access, lambda client: join_cluster(client, wish))
     config = _loaded(node.config_file)
     url, again = config.url(node.node_id), start_command(node.config_file, node.node_id)

@@ -1,34 +1,36 @@
-"""Finds a node whose host name means a loopback address on its own machine.
+"""Finds a node that announces an address of the network, but listens on a loopback address.
 
 Debian's installer writes `127.0.1.1 HOSTNAME` into /etc/hosts. A node that listens on that name is out of reach.
+It may work all the same, since it dials its peers too. So this is a warning, and no error.
 """
 
 from __future__ import annotations
 
 import socket
 
-from raftbook.cluster.config.cluster import Config, is_loopback
-from raftbook.errors import ConfigError
+from raftbook.cluster.config.cluster import NodeConfig, is_loopback
 
 
-def check_own_names(config: Config, node_id: str, setting: str) -> str | None:
-    """Returns a warning if other machines cannot reach the node. `setting` says how to give it a `listen_host`.
+def loopback_warning(node: NodeConfig, setting: str) -> str | None:
+    """Returns a warning if other machines cannot reach the node. It may wait for DNS.
 
-    Raises ConfigError if its peers are on other machines, and cannot reach it. It may wait for DNS.
+    `setting` says how to let the node listen on all addresses.
     """
-    node = config.node(node_id)
-    if node.listen_host is not None:
-        return None
     for host in (node.peer.host, *node.client_hosts):
-        if not is_loopback(host) and is_loopback(address := _address_of(host) or ""):
-            fault = (
+        if is_loopback(host):
+            continue
+        if node.listen_host is not None:
+            if is_loopback(node.listen_host):
+                return (
+                    f"{node.id} announces {host}, but listens on the loopback address {node.listen_host}, so no other "
+                    "machine can reach it; unless this machine forwards its ports, listen on all addresses with "
+                    f"{setting}"
+                )
+        elif is_loopback(address := _address_of(host) or ""):
+            return (
                 f"{host} means the loopback address {address} on this machine, so no other machine can reach "
-                f"{node_id}; correct that name in /etc/hosts, or listen on all addresses with {setting}"
+                f"{node.id}; correct that name in /etc/hosts, or listen on all addresses with {setting}"
             )
-            peers = (_address_of(other.peer.host) for other in config.nodes if other is not node)
-            if host == node.peer.host and any(peer is not None and not is_loopback(peer) for peer in peers):
-                raise ConfigError(fault)
-            return fault
     return None
 
 

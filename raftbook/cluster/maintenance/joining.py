@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Final
 
 import msgspec
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -17,6 +19,9 @@ from raftbook.errors import CertificateError
 from raftbook.security import certificates
 from raftbook.security.certificate_files import read_authority
 from raftbook.security.certificates import Issued
+
+MOST_HOSTS: Final = 8
+"""How many further hosts a joining node can ask for."""
 
 
 class Invitation(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
@@ -72,12 +77,31 @@ def authority_of(security: SecurityConfig) -> Issued:
     return read_authority(Path(security.ca_file), Path(security.ca_key_file), remedy=remedy)
 
 
-def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: str) -> str:
-    """A certificate of that member for the key in `request`, as PEM. About 2 ms.
+def hosts_for(node_id: str, api_host: str, further: Sequence[str]) -> list[str]:
+    """The hosts in the certificate of a node that joins: that of its `api_address`, and `further` ones.
+
+    Raises CertificateError if a further host is not valid, or could be the id of a node. Peers know a node by its id in
+    the certificate, and the log does not record further hosts. So such a name is refused even if no node has it yet.
+    """
+    own = [*(certificates.LOOPBACK_HOSTS if is_loopback(api_host) else ()), api_host]
+    if len(further) > MOST_HOSTS:
+        raise CertificateError(f"{len(further)} further hosts are too many; give at most {MOST_HOSTS}")
+    certificates.node_names(node_id, further)
+    for host in further:
+        if host not in (node_id, *own) and certificates.NODE_ID_PATTERN.fullmatch(host.lower()):
+            raise CertificateError(
+                f"{host} could be the id of another node, for which {node_id} could then pass; give a name with a dot, "
+                "such as exchange.example.com, or an IP address"
+            )
+    return list(dict.fromkeys((*own, *(host.strip("[]") for host in further))))
+
+
+def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: str, further: Sequence[str] = ()) -> str:
+    """A certificate of that member for the key in `request`, as PEM. It also has the `further` hosts. About 2 ms.
 
     Raises CertificateError if the request is not valid, the CA cannot be read, or the node could pass for another one.
     """
-    hosts = {node.node_id: parse_address(node.api_address).host for node in nodes.members}
+    hosts = {node.node_id: parse_address(node.api_address).host.lower() for node in nodes.members}
     host = hosts.pop(node_id)
     if host in hosts or node_id in hosts.values():
         raise CertificateError(
@@ -88,7 +112,7 @@ def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: st
         authority_of(config.security),
         request.encode(),
         node_id,
-        certificates.LOOPBACK_HOSTS if is_loopback(host) else (host,),
+        hosts_for(node_id, host, further),
         now=datetime.now(UTC),
     )
     return certificate.public_bytes(Encoding.PEM).decode()

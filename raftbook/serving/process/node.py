@@ -19,7 +19,7 @@ from raftbook.basics.garbage_collector import tune_garbage_collector, without_lo
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_founding_admin, limits_other_than_configured, other_than_configured
 from raftbook.cluster.config.cluster import Config
-from raftbook.cluster.config.own_names import check_own_names
+from raftbook.cluster.config.own_names import loopback_warning
 from raftbook.cluster.config.shared_settings import shared_settings
 from raftbook.cluster.maintenance.joining import authority_of
 from raftbook.cluster.maintenance.ownership import keeping_owner
@@ -79,7 +79,7 @@ def run(
         authority_of(config.security)  # Its faults are told now, and not when a machine wants to join.
     fix_address = config.fix_address(node_id)
     tls = load_tls(config.security, node_id, [node.api.host] if fix_address is None else node.client_hosts)
-    if warning := check_own_names(config, node_id, f'listen_host = "0.0.0.0" in the [[nodes]] table of {node_id}'):
+    if warning := loopback_warning(node, f'listen_host = "0.0.0.0" in the [[nodes]] table of {node_id}'):
         _log.warning("the node listens on a loopback address", reason=warning)
     raise_descriptor_limit()
     with contextlib.ExitStack() as opened:

@@ -8,8 +8,7 @@ import socket
 import pytest
 
 from raftbook.basics.listening import ListenAddress
-from raftbook.cluster.config.own_names import check_own_names
-from raftbook.errors import ConfigError
+from raftbook.cluster.config.own_names import loopback_warning
 from tests.support.config_texts import MINIMAL, error_of, parse
 
 pytestmark = pytest.mark.quick
@@ -50,14 +49,16 @@ def test_it_replaces_an_address_that_the_machine_does_not_have():
     assert wrong.endswith("on 127.0.0.3:0: not available. Set listen_host of node n1 to an address of this machine")
 
 
-def test_a_name_that_means_loopback_is_refused_if_the_peers_are_elsewhere(monkeypatch):
-    def check(own: str, peer: str, more: str = "") -> str | None:
-        monkeypatch.setattr(socket, "gethostbyname", {"one": own, "two": peer}.__getitem__)
+def test_a_node_that_listens_out_of_reach_gets_a_warning(monkeypatch):
+    def warning(host: str, address: str, more: str = "") -> str | None:
+        monkeypatch.setattr(socket, "gethostbyname", {"one": address, "two": "10.0.0.2"}.__getitem__)
         other = '[[nodes]]\nid = "n2"\npeer_address = "two:7101"\napi_address = "two:8101"\n'
-        return check_own_names(parse(MINIMAL.replace("127.0.0.1", "one") + more + other + SECURITY), "n1", "a setting")
+        config = parse(MINIMAL.replace("127.0.0.1", host) + more + other + SECURITY)
+        return loopback_warning(config.node("n1"), "a setting")
 
-    with pytest.raises(ConfigError, match=r"one means the loopback address 127.0.1.1 .* with a setting"):
-        check("127.0.1.1", "10.0.0.2")
-    assert "no other machine can reach n1" in check("127.0.1.1", "127.0.0.2")
-    assert check("10.0.0.1", "10.0.0.2") is None
-    assert check("127.0.1.1", "10.0.0.2", 'listen_host = "0.0.0.0"\n') is None
+    assert warning("one", "127.0.1.1").startswith("one means the loopback address 127.0.1.1 on this machine")
+    assert warning("one", "10.0.0.1") is None
+    assert warning("one", "127.0.1.1", 'listen_host = "0.0.0.0"\n') is None
+    on_loopback = 'listen_host = "127.0.0.1"\n'
+    assert "announces one, but listens on the loopback address 127.0.0.1" in warning("one", "10.0.0.1", on_loopback)
+    assert warning("127.0.0.2", "", on_loopback) is None

@@ -45,6 +45,12 @@ _REQUEST: Final = Parameter(
     "A PKCS #10 request in PEM format, for a P-256 key.",
     required=True,
 )
+_HOSTS: Final = Parameter(
+    "hosts",
+    {"type": "string", "maxLength": 2048},
+    "Further names and IP addresses for the certificate, separated by commas. "
+    "They need an admin key. A name needs a dot.",
+)
 
 
 class ClusterHandlers(Handlers):
@@ -211,7 +217,7 @@ class ClusterHandlers(Handlers):
     @read_endpoint(
         "/v1/cluster/nodes/{node_id}/certificate",
         answers.Certificate,
-        query=(_REQUEST,),
+        query=(_REQUEST, _HOSTS),
         tag=_TAG,
         problems=problem_codes.CERTIFYING,
         role=Role.ADMIN,
@@ -223,6 +229,9 @@ class ClusterHandlers(Handlers):
         Only a node with `ca_key_file` in its configuration can do so.
         """
         log_index = await settle_read(self._desk, query)
+        hosts = query["hosts"].split(",") if "hosts" in query else []
+        if hosts:
+            caller_of(request.scope).check_role(Role.ADMIN)  # A join token must not choose the public name.
         config, nodes = self._service.config, self._service.nodes
         node_id = request.path_params["node_id"]
         if not config.security.ca_key_file:
@@ -234,7 +243,7 @@ class ClusterHandlers(Handlers):
             raise ProblemError(404, "unknown_node", detail)
         caller_of(request.scope).check_certificate(node)
         try:
-            certificate = certificate_for(config, nodes, node_id, query["request"])
+            certificate = certificate_for(config, nodes, node_id, query["request"], hosts)
         except CertificateError as error:
             raise ProblemError(400, "certificate_invalid", str(error)) from error
         return HttpAnswer({"certificate": certificate}, log_index)

@@ -65,6 +65,8 @@ async def test_a_token_adds_one_node_and_gets_its_certificate(joining):
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
     # This node lacks the CA's key, but would sign.
     assert await code_of(client.get("/v1/cluster/nodes/n4/certificate", request)) == "no_ca_key"
+    with_name = {**request, "hosts": "exchange.example.com"}
+    assert await code_of(client.get("/v1/cluster/nodes/n4/certificate", with_name)) == "forbidden"
 
 
 @pytest.mark.parametrize(("level", "is_replaced"), [(2, False), (4, False), (4, True)])

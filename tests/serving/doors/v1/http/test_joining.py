@@ -82,6 +82,14 @@ async def test_no_node_gets_a_certificate_with_which_it_could_pass_for_another(s
             assert "one could pass for the other" in answer.json()["detail"]
 
 
+@pytest.mark.parametrize("hosts", ["n1", "N1", "a.example,n9", "*.example", "", ",".join(["a.example"] * 9)])
+async def test_further_hosts_are_few_and_none_could_be_the_id_of_a_node(service, hosts):
+    request = {"request": certificates.new_request(certificates.new_key()).decode(), "hosts": hosts}
+    async with client_of(service) as http:
+        answer = await http.get("/v1/cluster/nodes/n2/certificate", params=request)
+    assert (answer.status_code, answer.json()["code"]) == (400, "certificate_invalid")
+
+
 async def test_a_node_without_the_key_of_the_ca_says_so():
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
     async with client_of(MemoryNode()) as http:
