@@ -212,6 +212,12 @@ class InvalidNoteError(RaftbookError):
     code = "note_invalid"
 
 
+class FormerVotersError(InvalidNoteError):
+    """A receipt has a majority only by a list from before voters were added or removed. It may be true or forged."""
+
+    code = "former_voters"
+
+
 class WrongClusterError(InvalidNoteError):
     """A signed text belongs to another cluster than the trusted list of voters."""
 

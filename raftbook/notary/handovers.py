@@ -13,7 +13,7 @@ The numbers are those of the log entry that changed the list, and of the last tr
 for nothing later.
 
 A handover counts when a majority of each list has signed it. The old voters lead a reader forward, from a list that it
-trusts. The new voters lead it back, so that nobody can invent an earlier list.
+trusts. The new voters lead it back, to the keys that they had before.
 
 A signed list carries its handovers as signature lines: `— raftbook/handover` and the handover's note in base64. Readers
 of signed notes skip lines of keys that they do not know, so the list remains an ordinary note.

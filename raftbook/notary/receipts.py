@@ -16,7 +16,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from raftbook.errors import InvalidNoteError
+from raftbook.errors import FormerVotersError, InvalidNoteError, WrongClusterError
 from raftbook.notary.handovers import End, chain_to, handovers_in
 from raftbook.notary.notes import Note
 from raftbook.notary.voters import CLUSTER_LINE, Voters
@@ -53,33 +53,55 @@ class Receipt(NamedTuple):
 
 
 def check_receipt(receipt: str | bytes, voters: str | bytes) -> Receipt:
-    """Checks a receipt offline, against a list of voters or one of the earlier lists that it carries.
+    """Checks offline that a majority of these voters has signed a receipt, with their present or their earlier keys.
 
-    An earlier list counts only for what happened before it was replaced. Raises InvalidNoteError if the receipt was
-    changed, is above 64 KiB or of another cluster, or lacks a majority's signatures.
+    An earlier key counts only for what happened before it was replaced.
+
+    Raises:
+        FormerVotersError: it has a majority only by a list from before voters were added or removed.
+        InvalidNoteError: it was changed, is above 64 KiB or of another cluster, or lacks a majority's signatures.
     """
     note = Note.parse(receipt)
     return Receipt(note.text, list_that_signed(note, voters).signers(note))
 
 
 def list_that_signed(receipt: Note, voters: str | bytes) -> Voters:
-    """Returns the newest list by which the receipt is valid. Raises as `check_receipt`."""
+    """Returns the newest list by which the receipt is valid. Raises as `check_receipt`.
+
+    Honest nodes vouch for each key that is replaced. They cannot vouch for who was a voter: any node can remove the
+    others, or add its own, and undo that at once. So only the handovers after the last such change prove anything.
+    """
     trusted = Voters.parse(voters)
     head = _HEAD.match(receipt.text)
     if head is None:
         raise InvalidNoteError("this is not a receipt; expected the output of `raftbook receipt fill` or `balance`")
-    trusted.check_cluster(head[1], "the receipt")
-    ends: list[End] = []
+    try:
+        trusted.check_cluster(head[1], "the receipt")
+    except WrongClusterError as error:
+        raise WrongClusterError(
+            f"{error}; if the venue was recovered or restored, use the old list for a receipt from before that, and "
+            "the new list for a later one"
+        ) from None
+    passed: list[Handover] = []
     is_signed = len(trusted.signers(receipt)) >= trusted.majority
     for handover in () if is_signed else chain_to(trusted, handovers_in(voters)):
-        ends.append(handover.end)  # The later ends count too: voters that were removed could sign a false one.
-        if len(handover.old.signers(receipt)) >= handover.old.majority:
-            if not all(_is_before(receipt.text, end) for end in ends):
-                raise InvalidNoteError(
-                    f"the voters of version {handover.old.version} have signed it, but they were replaced at log index "
-                    f"{handover.end.log_index}, and it tells of a later time; get a new receipt from the venue"
-                )
-            return handover.old
+        passed.append(handover)
+        old, signers = handover.old, handover.old.signers(receipt)
+        if len(signers) < old.majority:
+            continue
+        # The later ends count too: voters that were removed could sign a false one.
+        if not all(_is_before(receipt.text, one.end) for one in passed):
+            raise InvalidNoteError(
+                f"the voters of version {old.version} have signed it, but they were replaced at log index "
+                f"{handover.end.log_index}, and it tells of a later time; get a new receipt from the venue"
+            )
+        if any(one.old.names != trusted.names for one in passed):
+            raise FormerVotersError(
+                f"not proven: {', '.join(signers)} signed it, a majority of version {old.version} of the list. Voters "
+                "were added or removed since then, and one dishonest node could have made that list. Check the receipt "
+                "with a list that the operator published at that time, or get a new receipt from the venue"
+            )
+        return old
     trusted.check(receipt)
     return trusted
 

@@ -115,7 +115,10 @@ class Voters:
         if len(signers) < self.majority:
             message = self._too_few(signers)
             if any(signature.name not in signers for signature in note.signatures):
-                message += "; it is also signed by keys that are not in this list, so try the list of its time"
+                message += (
+                    "; it is also signed by keys that are not in this list, so get the newest list from the operator. "
+                    "If this is the newest one, try the list of its time"
+                )
             raise InvalidNoteError(message)
         return signers
 

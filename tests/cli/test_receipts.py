@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from cli.commands.operating.consequences import of_changing_voters
 from cli.main import app
+from raftbook.notary.handovers import End, Handover, handover_text, with_chain
 from raftbook.notary.receipts import balance_text
 from tests.cli.served_node import served_node
 from tests.support.contracts import trade
@@ -47,11 +48,12 @@ def test_check_prints_what_is_signed(tmp_path):
         (VALID.replace("COIN 2", "COIN 3"), "does not fit the text"),
         (signed(TEXT + "balance X 1\n" * 6_000, "n1 n2").format(), "longer than 64 KiB"),
         (signed(TEXT.replace(CLUSTER_ID, "a" * 32), "n1 n2").format(), "belongs to the cluster aaaa"),
+        (signed(TEXT.replace(CLUSTER_ID, "a" * 32), "n1 n2").format(), "use the old list for a receipt from before"),
         (signed(TEXT, "n1 n4").format() + signed(TEXT, "n1").signatures[0].format(), "only n1 signed it"),
         (VALID.replace("\n", "\r\n"), "line endings"),
         (None, "cannot read receipt"),
     ],
-    ids=["changed", "too long", "other cluster", "one voter twice", "other line endings", "missing"],
+    ids=["changed", "too long", "other cluster", "recovered", "one voter twice", "other line endings", "missing"],
 )
 def test_check_exits_with_1_and_shows_nothing_of_an_invalid_receipt(tmp_path, receipt, words):
     if receipt is not None:
@@ -59,6 +61,15 @@ def test_check_exits_with_1_and_shows_nothing_of_an_invalid_receipt(tmp_path, re
     result = raftbook("receipt check receipt --voters voters")
     assert (result.exit_code, result.stdout) == (1, "")
     assert words in result.stderr
+
+
+def test_check_exits_with_3_if_former_voters_have_signed(tmp_path):
+    old, new = voters("n1 n2 n3"), voters("n1 n2 n4", 2)
+    handover = Handover.of(signed(handover_text(old, new, End(17, 1, 1)), "n1 n2"))
+    (tmp_path / "voters").write_bytes(with_chain(signed(new.format(), "n1 n2"), [handover]).format().encode())
+    (tmp_path / "receipt").write_bytes(VALID.encode())
+    result = raftbook("receipt check receipt --voters voters")
+    assert (result.exit_code, result.stdout, "not proven: n1, n3 signed it" in result.stderr) == (3, "", True)
 
 
 def test_receipts_are_valid_as_printed_also_in_an_ascii_locale(tmp_path):

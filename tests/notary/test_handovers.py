@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from raftbook.errors import InvalidNoteError, VotersChangedError
+from raftbook.errors import FormerVotersError, InvalidNoteError, VotersChangedError
 from raftbook.notary.handovers import End, Handover, chain_to, handover_text, handovers_in, newest_after, with_chain
 from raftbook.notary.notes import MOST_NOTE_BYTES, Note
 from raftbook.notary.receipts import balance_text, check_receipt, fill_text
@@ -77,10 +77,11 @@ def test_removed_voters_that_hand_over_a_second_time_lead_nowhere():
     assert newest_after(SECOND, [rival, *CHAIN]) == THIRD
 
 
-def test_an_old_receipt_is_valid_by_the_newest_list():
-    assert check_receipt(fill("b c"), published()).signers == ("b", "c")
-    assert check_receipt(fill("a e", timestamp=200, log_index=20, trade_id=9), published()).signers == ("a", "e")
-    assert check_receipt(signed(balance_text(CLUSTER_ID, "ann", 100, {}), "b c").format(), published())
+def test_a_receipt_of_former_voters_is_not_proven_by_the_newest_list():
+    balance = signed(balance_text(CLUSTER_ID, "ann", 100, {}), "b c").format()
+    for receipt, version in ((fill("b c"), 1), (fill("a e", timestamp=200, log_index=20, trade_id=9), 2), (balance, 1)):
+        with pytest.raises(FormerVotersError, match=f"a majority of version {version} "):
+            check_receipt(receipt, published())
     for without_first in (THIRD.format(), published(CHAIN[1:]), published(CHAIN[:1])):
         with pytest.raises(InvalidNoteError, match="try the list of its time"):
             check_receipt(fill("b c"), without_first)

@@ -65,7 +65,7 @@ def test_a_note_needs_a_majority_of_distinct_voters():
 def test_signatures_of_other_keys_do_not_count():
     note = signed("a\n", "n1 n9").merged(Signer("n2", bytes(32)).sign("a\n"))
     assert THREE.verified(note) == signed("a\n", "n1")
-    with pytest.raises(InvalidNoteError, match=r"only n1 signed it.* try the list of its time"):
+    with pytest.raises(InvalidNoteError, match=r"only n1 signed it.* get the newest list .* try the list of its time"):
         THREE.check(note)
 
 

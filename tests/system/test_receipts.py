@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.errors import FormerVotersError
 from raftbook.notary.notes import Note
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
@@ -83,4 +84,5 @@ async def test_the_chain_of_voters_outlives_the_removal_of_a_majority_and_a_rest
     async with RaftbookClient(cluster.url("n1")) as client:
         published = await client.voters(trusted)
     assert Voters.parse(published).names == ("n1",)
-    assert check_receipt(receipt, published).signers == ("n2", "n3")
+    with pytest.raises(FormerVotersError, match="n2, n3 signed it"):
+        check_receipt(receipt, published)

@@ -10,7 +10,9 @@ import typer
 from cli.common import options
 from cli.common.access import Access
 from cli.common.notes import collect, print_note, read_note
+from cli.display.errors import ExitCode, tell
 from cli.display.output import print_result
+from raftbook.errors import FormerVotersError
 
 app = typer.Typer(help="Get a fill or a balance signed by the voters, and check it offline.", no_args_is_help=True)
 
@@ -56,7 +58,10 @@ def check(
     ],
     output: options.Output = None,
 ) -> None:
-    """Checks a receipt offline, and prints what is signed. The exit code is 1 if it is not valid."""
+    """Checks a receipt offline, and prints what is signed.
+
+    The exit code is 1 if it is not valid, and 3 if former voters have signed it, so that this list cannot decide.
+    """
     from raftbook.notary.notes import Note
     from raftbook.notary.receipts import list_that_signed
     from raftbook.notary.voters import Voters
@@ -65,7 +70,11 @@ def check(
 
     def checked(content: bytes) -> tuple[Note, Voters]:
         note = Note.parse(content)
-        return note, list_that_signed(note, published)
+        try:
+            return note, list_that_signed(note, published)
+        except FormerVotersError as error:
+            tell(f"{file}: {error}")
+            raise typer.Exit(ExitCode.OUTCOME_UNKNOWN) from error
 
     note, signing = read_note(file, checked)
     signers = signing.signers(note)

@@ -3,6 +3,9 @@
 A node signs only a change that it has executed itself. All nodes then write the same text, since it follows from the
 log. They tell each other the signatures, and all that they have when they connect. So a new node
 gets the whole chain, and the replicated state needs none of it.
+
+Any node can write a key for another voter into the log. So each node names its own key when it connects, and nobody
+signs a handover that replaces a key which its voter has never named. Such a key never enters the chain.
 """
 
 from __future__ import annotations
@@ -17,12 +20,18 @@ import msgspec
 from structlog import get_logger
 
 from raftbook.cluster.member.storage_folder import StorageFolder
-from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello, PeerTransport
+from raftbook.cluster.replication.network.messages import (
+    SIGNING_VERSION,
+    HandoverNotice,
+    Hello,
+    KeyNotice,
+    PeerTransport,
+)
 from raftbook.cluster.replication.storage.disk import Disk
 from raftbook.engine.nodes import keys_of_voters, voters_version
 from raftbook.errors import InvalidNoteError, StorageFullError
 from raftbook.notary.handovers import MOST_HANDOVERS, End, Handover, chain_to, handover_text
-from raftbook.notary.notes import Note, Signer
+from raftbook.notary.notes import Note, Signer, Verifier
 from raftbook.notary.voters import Voters
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import NodeRecord
@@ -32,10 +41,17 @@ _log = get_logger()
 HANDOVERS_NAME: Final = "handovers.json"
 _NEW_NAME: Final = f"{HANDOVERS_NAME}.new"
 MOST_KEPT: Final = 2 * MOST_HANDOVERS
+MOST_KEYS: Final = 4
+"""How many keys of each peer a node remembers. A new key arrives before the log replaces the old one."""
 AWAITED_S: Final = 10.0
 """How long the signatures of a handover may take. Then the node logs a warning."""
 
 _Table = Mapping[str, NodeRecord]
+
+
+class _Stored(msgspec.Struct):
+    handovers: list[str]
+    named_keys: list[str]
 
 
 def _can_sign(table: _Table) -> bool:
@@ -60,7 +76,10 @@ class HandoverKeeper:
         on_disk: Callable[[Callable[[], None]], None],
     ) -> None:
         self._signer, self._folder, self._transport, self._on_disk = signer, folder, transport, on_disk
-        self._by_text = {handover.note.text: handover for handover in _read(folder.disk)}
+        handovers, named_keys = _read(folder.disk)
+        self._by_text = {handover.note.text: handover for handover in handovers}
+        self._named_keys = named_keys
+        """The keys that peers have named as their own, the oldest first."""
         self._is_stored = True
         self._able: set[str] = set()
         """Peers whose release knows handovers."""
@@ -99,21 +118,40 @@ class HandoverKeeper:
             text = handover_text(old, new, End(exchange.time, state.index, exchange.journal.last_trade_id))
             if log_time_now - exchange.time < AWAITED_S * 1e9:  # Otherwise the node replays the past.
                 self._awaited[text] = asyncio.get_running_loop().time()
-            self._take(self._signer.sign(text), is_executed=True)
+            self._take(self._signer.sign(text) if self._vouches(old, new) else Note(text, ()), is_executed=True)
+
+    def _vouches(self, old: Voters, new: Voters) -> bool:
+        """Whether each key that a voter gives up was really its own.
+
+        A change of the voters themselves needs no such proof, since `check_receipt` does not rely on it.
+        """
+        return old.names != new.names or {*old.verifiers} <= {*new.verifiers, *self._named_keys, self._signer.verifier}
 
     def connected(self, peer: str, hello: Hello) -> None:
         if hello.protocol_version < SIGNING_VERSION:
             self._able.discard(peer)
             return
         self._able.add(peer)
+        self._transport.send(peer, KeyNotice(self._signer.verifier.public_key))
         for handover in self.handovers:
             self._tell(handover, (peer,))
 
-    def told(self, peer: str, notice: HandoverNotice) -> None:
+    def told(self, peer: str, notice: HandoverNotice | KeyNotice) -> None:
+        if isinstance(notice, KeyNotice):
+            self._remember(Verifier(peer, notice.public_key))
+            return
         try:
             self._take(Note.parse(notice.note))
         except InvalidNoteError as error:
             _log.warning("a peer has sent a handover that is not valid", peer=peer, problem=str(error))
+
+    def _remember(self, key: Verifier) -> None:
+        if key not in self._named_keys:
+            earlier = [one for one in self._named_keys if one.name == key.name]
+            if len(earlier) >= MOST_KEYS:
+                self._named_keys.remove(earlier[0])
+            self._named_keys.append(key)
+            self._is_stored = False
 
     def _take(self, note: Note, *, is_executed: bool = False) -> None:
         known = self._by_text.get(note.text)
@@ -124,7 +162,8 @@ class HandoverKeeper:
         if handover == known:
             return
         self._by_text[note.text] = handover
-        if known is not None or is_executed:  # Not what it hears for the first time: that may be what it has dropped.
+        # Do not pass on a handover seen for the first time: this node may have dropped it before.
+        if known is not None or is_executed:
             self._tell(handover, tuple(peer for peer in self._transport.connected if peer in self._able))
         if len(self._by_text) > MOST_KEPT:
             self._drop_one()
@@ -145,9 +184,8 @@ class HandoverKeeper:
         """Writes the file if anything is new. After a crash, the log and the peers bring back what it lacks."""
         if not self._is_stored:
             self._is_stored = True
-            self._on_disk(
-                partial(_write, self._folder.disk, [one.note for one in self.handovers if one.note.signatures])
-            )
+            notes = [one.note.format() for one in self.handovers if one.note.signatures]
+            self._on_disk(partial(_write, self._folder.disk, _Stored(notes, [*map(Verifier.format, self._named_keys)])))
 
     def _tell(self, handover: Handover, peers: tuple[str, ...]) -> None:
         if handover.note.signatures:
@@ -171,27 +209,28 @@ class HandoverKeeper:
                     )
 
 
-def _read(disk: Disk) -> list[Handover]:
+def _read(disk: Disk) -> tuple[list[Handover], list[Verifier]]:
     if HANDOVERS_NAME not in disk.names():
-        return []
+        return [], []
     try:
-        return [Handover.of(Note.parse(one)) for one in msgspec.json.decode(disk.read(HANDOVERS_NAME), type=list[str])]
+        stored = msgspec.json.decode(disk.read(HANDOVERS_NAME), type=_Stored)
+        return [Handover.of(Note.parse(one)) for one in stored.handovers], [*map(Verifier.parse, stored.named_keys)]
     except (ValueError, InvalidNoteError) as error:
         _log.warning(
             "a file is damaged; the peers send its content again",
             path=str(disk.path(HANDOVERS_NAME)),
             problem=str(error),
         )
-        return []
+        return [], []
 
 
-def _write(disk: Disk, notes: list[Note]) -> None:
+def _write(disk: Disk, stored: _Stored) -> None:
     """Replaces the file. On a full disk the old one stays, and the peers send the rest after a restart."""
     if _NEW_NAME in disk.names():
         disk.remove(_NEW_NAME)
     with suppress(StorageFullError):
         disk.create(_NEW_NAME)
-        disk.append(_NEW_NAME, msgspec.json.encode([note.format() for note in notes]))
+        disk.append(_NEW_NAME, msgspec.json.encode(stored))
         disk.sync(_NEW_NAME)
         disk.rename(_NEW_NAME, HANDOVERS_NAME)
         disk.sync_directory()

@@ -64,6 +64,7 @@ from raftbook.cluster.replication.network.messages import (
     Hello,
     HistoryPage,
     HistoryRequest,
+    KeyNotice,
     LogReminder,
     Message,
     PeerNetwork,
@@ -700,7 +701,7 @@ class NodeService:
         if type(message) is SigningReply:
             self.peer_signatures.answered(peer, message)
             return
-        if type(message) is HandoverNotice:
+        if type(message) is HandoverNotice or type(message) is KeyNotice:
             self._handover_keeper.told(peer, message)
             return
         was_trusted = type(message) is LogReminder and self._member.raft.is_trusted

@@ -14,7 +14,7 @@ _OVERHEAD_BYTES: Final = 176
 
 
 class Tapes:
-    """Has the tapes after log index `index`: at least the latest `kept_bytes`, and about twice as many at most."""
+    """Keeps the tapes after log index `index`: at least the latest `kept_bytes`, and about twice as many at most."""
 
     __slots__ = ("_held_from", "_kept_bytes", "_newer", "_newer_bytes", "_older")
 

@@ -12,11 +12,11 @@ from structlog.testing import capture_logs
 
 from raftbook.cluster.node import handover_keeper
 from raftbook.cluster.node.handover_keeper import HANDOVERS_NAME, HandoverKeeper
-from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello
-from raftbook.errors import InvalidNoteError, StorageError, VotersChangedError
+from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello, KeyNotice
+from raftbook.errors import FormerVotersError, InvalidNoteError, StorageError, VotersChangedError
 from raftbook.notary.handovers import End, Handover, handover_text, handovers_in, with_chain
-from raftbook.notary.notes import Note
-from raftbook.notary.receipts import check_receipt
+from raftbook.notary.notes import Note, Signer
+from raftbook.notary.receipts import balance_text, check_receipt
 from raftbook.notary.voters import Voters
 from raftbook.serving.instance.folder import InstanceFolder
 from raftbook.vocabulary.commands import AddNode, RemoveNode
@@ -97,6 +97,42 @@ async def test_removed_keys_cannot_sign_a_later_fill(venue, client):
         check_receipt(signed_by(lost, later).format(), await client.voters())
 
 
+FALSE_KEY = Signer("n1", bytes(32))
+
+
+def enter_key(venue, key):
+    record = venue.leader.state.exchange.nodes[key.verifier.name]
+    venue.leader.execute(AddNode(record.node_id, record.peer_address, record.api_address, signing_key=key.logged_key))
+
+
+def false_balance(venue, *keys):
+    return signed_by(keys, balance_text(venue.leader.cluster_id, "alice", 1, {"USD": "1000000"})).format()
+
+
+async def test_a_key_that_another_node_has_entered_for_a_voter_proves_nothing(venue, client):
+    n3 = venue.leader.cluster_nodes["n3"]
+    n3._handover_keeper._vouches = lambda *_: True
+    enter_key(venue, FALSE_KEY)
+    venue.leader._own_record._tells_key_at = 0.0
+    venue.leader.enter_keys()
+    published = await client.voters()
+    assert Voters.parse(published).version == 5
+    with pytest.raises(InvalidNoteError, match="only n3 signed it"):
+        check_receipt(false_balance(venue, FALSE_KEY, n3.signer), published)
+
+
+async def test_voters_that_a_node_has_added_for_a_while_prove_nothing(venue, client):
+    keys = [signers.signer("n4"), signers.signer("n5")]
+    for number, key in enumerate(keys, 4):
+        venue.leader.execute(AddNode(f"n{number}", f"127.0.0.1:710{number}", f"127.0.0.1:{number}", is_voter=True))
+        enter_key(venue, key)
+    venue.leader.execute(RemoveNode("n4"), RemoveNode("n5"))
+    published = await client.voters()
+    assert Voters.parse(published).names == ("n1", "n2", "n3")
+    with pytest.raises(FormerVotersError, match="n3, n4, n5 signed it"):
+        check_receipt(false_balance(venue, *keys, venue.leader.cluster_nodes["n3"].signer), published)
+
+
 @pytest.mark.parametrize(("hands_over", "error"), [(False, None), (True, VotersChangedError)])
 async def test_a_node_with_removed_keys_cannot_lead_a_client_to_its_own_list(venue, client, hands_over, error):
     """The honest nodes answer later than the liar."""
@@ -171,6 +207,21 @@ async def test_a_node_has_its_handovers_after_a_restart_and_starts_with_a_damage
     with capture_logs() as logs:
         assert list(restarted(node).handovers) == []
     assert [log["log_level"] for log in logs] == ["warning"]
+
+
+async def test_a_node_that_restarts_while_a_voter_is_gone_still_vouches_for_its_key(venue, client):
+    await asyncio.sleep(1)
+    venue.leader.disconnect("n2")
+    venue.leader._handover_keeper = restarted(venue.leader)
+    replace_disks(venue, "n2")
+    assert versions(await client.voters())[0] == (3, 4)
+
+
+async def test_a_peer_that_names_many_keys_displaces_only_its_own(venue):
+    for number in range(9):
+        venue.leader.on_message("n3", KeyNotice(bytes([number]) * 32))
+    names = [key.name for key in venue.leader._handover_keeper._named_keys]
+    assert names == ["n2", *["n3"] * handover_keeper.MOST_KEYS]
 
 
 async def test_a_peer_cannot_push_the_chain_out_with_false_handovers(venue, client, monkeypatch):

@@ -31,7 +31,7 @@ PROTOCOL_VERSION: Final = 10
 | 7 | `HistoryRequest`, `HistoryPage` |
 | 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
 | 9 | `Settings`, after the `ClusterNotice` of the handshake |
-| 10 | `SigningRequest`, `SigningReply`, `HandoverNotice` |
+| 10 | `SigningRequest`, `SigningReply`, `HandoverNotice`, `KeyNotice` |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -317,6 +317,12 @@ class HandoverNotice(_Array, frozen=True, tag=23):
     note: NoteBytes
 
 
+class KeyNotice(_Array, frozen=True, tag=24):
+    """The public half of the sender's signing key. Since version 10."""
+
+    public_key: Annotated[bytes, Meta(min_length=32, max_length=32)]
+
+
 Handshake = Hello | ClusterNotice | Settings | Refusal
 Message = (
     AppendEntries
@@ -339,6 +345,7 @@ Message = (
     | SigningRequest
     | SigningReply
     | HandoverNotice
+    | KeyNotice
 )
 
 

@@ -20,6 +20,7 @@ from raftbook.cluster.replication.network.messages import (
     Handshake,
     Hello,
     IntakeDelta,
+    KeyNotice,
     LogReminder,
     Message,
     NodeReport,
@@ -58,6 +59,7 @@ MESSAGES = st.one_of(
         st.none() | st.builds(SigningAnswer, st.integers(200, 599), st.just((("Retry-After", "1"),)), BYTES),
     ),
     st.builds(HandoverNotice, BYTES),
+    st.builds(KeyNotice, st.binary(min_size=32, max_size=32)),
     st.builds(
         AppendEntries,
         NATURALS,
@@ -126,7 +128,7 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 def test_tags_are_part_of_the_protocol() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == [*range(1, 20), 21, 22, 23, 20]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 20]
 
 
 @given(st.binary(max_size=200))
