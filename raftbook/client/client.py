@@ -36,7 +36,7 @@ from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
-from raftbook.client.transport.signatures import Collector, Relay
+from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
@@ -129,7 +129,7 @@ class RaftbookClient:
             tls = client_context(ca_file, certificate_file, key_file)
         self._nodes = Nodes(list(checked_urls))
         self._timeout_s = float(timeout_s)
-        self._relay = Relay()
+        self._fetcher = Fetcher()
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
@@ -196,7 +196,7 @@ class RaftbookClient:
         other = copy(self)
         other._nodes = Nodes(list(checked_urls), are_all=True)  # noqa: SLF001 (of this class)
         other._leader = LeaderPreference(self._http, other._nodes)  # noqa: SLF001 (as above)
-        other._relay = Relay()  # noqa: SLF001 (of this class)
+        other._fetcher = Fetcher()  # noqa: SLF001 (of this class)
         return other
 
     # ---------------------------------------------------------------- submissions
@@ -890,12 +890,20 @@ class RaftbookClient:
             return (await self._collector().signed(path, parameters, listed)).format()
         except NoQuorumError:
             self._nodes.move_on(self.url)  # The voters may have changed. The next call asks for their addresses.
-            if self._relay.url in self.urls:
-                self._nodes.stay_with(self._relay.url)
+            if (fetcher := self._fetcher_url()) is not None:
+                self._nodes.stay_with(fetcher)
             raise
 
+    def _fetcher_url(self) -> str | None:
+        """The node that fetches the signatures, while the others cannot be reached from here."""
+        return self._fetcher.among(self.urls)
+
+    def _doubt_fetcher(self) -> None:
+        """Call this if that node may have misled the caller. The client then asks all nodes again."""
+        self._fetcher.doubt()
+
     def _collector(self) -> Collector:
-        return Collector(self._http, self.urls, self._timeout_s, self._relay)
+        return Collector(self._http, self.urls, self._timeout_s, self._fetcher)
 
     # ---------------------------------------------------------------- FIX sessions
 

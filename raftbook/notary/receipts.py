@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from raftbook.errors import FormerVotersError, InvalidNoteError, WrongClusterError
-from raftbook.notary.handovers import End, chain_to, handovers_in
+from raftbook.notary.handovers import End, Handover, chain_to, handovers_in
 from raftbook.notary.notes import Note
 from raftbook.notary.voters import CLUSTER_LINE, Voters
 

@@ -85,4 +85,6 @@ def test_a_configuration_with_the_old_id_is_accepted(node, backup, raftbook, tmp
         done = raftbook(*command, *where)
         assert (done.exit_code, "Participants need the old list" in done.stderr) == (0, True)
     refused = raftbook("node", "recover", *where)
-    assert (refused.exit_code, "Participants need the old list" in refused.stderr) == (2, True)
+    assert (refused.exit_code, "first remove those that are lost" in refused.stderr) == (2, True)
+    failed = raftbook("node", "recover", "--accept-loss", "--data-dir", str(tmp_path / "none"), *where)
+    assert (failed.exit_code, "participants" in failed.stderr) == (1, False)

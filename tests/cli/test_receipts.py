@@ -7,7 +7,6 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from cli.commands.operating.consequences import of_changing_voters
 from cli.main import app
 from raftbook.notary.handovers import End, Handover, handover_text, with_chain
 from raftbook.notary.receipts import balance_text
@@ -103,19 +102,3 @@ def test_the_commands_of_an_instance_say_who_does_not_answer(monkeypatch):
     assert (status.exit_code, "start one with `raftbook instance start`" in status.stderr) == (1, True)
     start = raftbook(f"instance start --listen {url.removeprefix('http://')}", url)
     assert (start.exit_code, f"no node answers at {url}" in start.stderr) == (3, True)
-
-
-@pytest.mark.parametrize(
-    ("levels", "node_id", "is_voter", "is_told"),
-    [
-        ((5, 5, 6), "n4", True, True),
-        ((6, 6, 5), "n3", False, False),
-        ((6, 6, 5), "n1", False, True),
-        ((5, 5, 6), "n1", True, False),
-    ],
-)
-def test_the_operator_is_told_if_older_releases_cannot_sign_the_handover(levels, node_id, is_voter, is_told):
-    nodes = [{"id": f"n{number}", "is_voter": True, "newest_level": level} for number, level in enumerate(levels, 1)]
-    told = of_changing_voters({"nodes": nodes, "feature_level": 5}, node_id, is_voter=is_voter)
-    assert (told is not None) == is_told
-    assert of_changing_voters({"nodes": nodes, "feature_level": 4}, node_id, is_voter=is_voter) is None

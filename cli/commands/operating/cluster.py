@@ -291,15 +291,14 @@ def token(*, access: Access, output: options.Output = None) -> None:
 
 @cluster_app.command()
 @options.grouped
-def promote(*, node_id: NodeId, access: Access, output: options.Output = None) -> None:
+def promote(*, node_id: NodeId, yes: Yes = False, access: Access, output: options.Output = None) -> None:
     """Gives a node a vote, as soon as it has caught up. Waits up to 5 seconds for it, and says what is missing."""
+    ask_first(partial(consequences.of_changing_vote, node_id, is_voter=True), access, yes=yes)
 
     async def wait_for_vote(client: RaftbookClient) -> tuple[Json, str]:
         import asyncio
         import time
 
-        if warning := consequences.of_changing_voters(dict(await client.cluster()), node_id, is_voter=True):
-            tell(warning)
         report = await _submit(client, {"op": "promote_node", "node_id": node_id})
         give_up_at = time.monotonic() + VOTE_WAIT_S
         while report["status"] == "accepted":
@@ -339,6 +338,7 @@ def remove_node(
         "--accept-history-loss", "Remove the node even if no other node has all of its history."
     ),
     wait_s: float = options.duration("--wait", "How long to wait until the node has lost its vote.", default=15.0),
+    yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
@@ -348,14 +348,14 @@ def remove_node(
     """
     from cli.commands.operating.removal import why_history_is_needed, why_still_voting
 
+    ask_first(partial(consequences.of_changing_vote, node_id, is_voter=False), access, yes=yes)
+
     async def remove(client: RaftbookClient) -> Json:
         cluster: Json = dict(await client.cluster())
         if "shards" in cluster:
             raise WrongUsageError("a gateway has no nodes of its own; run this at a node of the shard")
         if not accept_history_loss and (reason := await why_history_is_needed(client, cluster, node_id)):
             return {"status": "rejected", "detail": reason}
-        if warning := consequences.of_changing_voters(cluster, node_id, is_voter=False):
-            tell(warning)
         report = await _submit(client, {"op": "remove_node", "node_id": node_id})
         if report["status"] == "accepted" and (
             reason := await why_still_voting(client, cluster, node_id, wait_s=wait_s)

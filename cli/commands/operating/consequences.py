@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
 _FINAL: Final = "This cannot be undone."
 OF_NEW_CLUSTER_ID: Final = (
-    "The old voters cannot vouch for a cluster with a new id, so the instances of participants stop. When the cluster "
-    "runs, publish the output of `raftbook cluster voters` beside the old list. Participants need the old list for "
-    "their old receipts, and start their instances with the new list as --voters and a new --data-dir"
+    "The old voters cannot vouch for a cluster with a new id, so the instances of participants stop. Most voters of "
+    "the new list must run to sign it, so first remove those that are lost. Then publish the output of `raftbook "
+    "cluster voters` beside the old list. Participants need the old list for their old receipts, and start their "
+    "instances with the new list as --voters and a new --data-dir"
 )
 
 
@@ -160,23 +161,40 @@ async def of_adding_node(fields: Json, client: RaftbookClient) -> str | None:
 
 
 async def of_joining_as(node_id: str, client: RaftbookClient) -> str | None:
-    old = await _member(node_id, client)
+    cluster: Json = dict(await client.cluster())
+    old = next((node for node in cluster["nodes"] if node["id"] == node_id), None)
     if old is None or old["reachable"]:  # A node that runs is never replaced.
         return None
-    return (
+    replacing = (
         f"{node_id} belongs to the cluster already, at {old['peer_address']}. This machine takes its place, with an "
         f"empty log. The old {node_id} must never start again. To add a node instead, leave out --id."
     )
+    voters, older = _voters(cluster), _older_voters(cluster, _voters(cluster))
+    # The old key signs nothing any more. If its node ran an older release, no other node can vouch for it.
+    is_signed = node_id not in older and 2 * len(voters - older - {node_id}) > len(voters)
+    return replacing if is_signed or not older or node_id not in voters else f"{replacing}\n{_without_handover(older)}"
 
 
-def of_changing_voters(cluster: Json, node_id: str, *, is_voter: bool) -> str | None:
-    """Whether too many voters run a release that signs receipts, but no handover to the next list of voters."""
-    before = {node["id"] for node in cluster["nodes"] if node.get("is_voter")}
+async def of_changing_vote(node_id: str, client: RaftbookClient, *, is_voter: bool) -> str | None:
+    cluster: Json = dict(await client.cluster())
+    before = _voters(cluster)
     after = before | {node_id} if is_voter else before - {node_id}
-    older = {node["id"] for node in cluster["nodes"] if node.get("newest_level") == SIGNING_LEVEL} & (before | after)
+    older = _older_voters(cluster, before | after)
     is_signed = all(2 * len(voters - older) > len(voters) for voters in (before, after))
-    if is_signed or not older or before == after or cluster.get("feature_level", 0) < SIGNING_LEVEL:
-        return None
+    return None if is_signed or not older or before == after else _without_handover(older)
+
+
+def _voters(cluster: Json) -> set[str]:
+    return {node["id"] for node in cluster.get("nodes", ()) if node.get("is_voter")}
+
+
+def _older_voters(cluster: Json, voters: set[str]) -> set[str]:
+    """Those that sign receipts, but run a release that signs no handover to the next list of voters."""
+    nodes = cluster.get("nodes", ()) if cluster.get("feature_level", 0) >= SIGNING_LEVEL else ()
+    return {node["id"] for node in nodes if node.get("newest_level") == SIGNING_LEVEL} & voters
+
+
+def _without_handover(older: set[str]) -> str:
     return (
         f"The release of {', '.join(sorted(older))} signs no handover to the next list of voters. If you do not "
         "upgrade first, participants must keep the present list for their old receipts, and may need the new one for "

@@ -260,8 +260,6 @@ def recover(
 
     require_assertions()
     loaded = _loaded(config)
-    if accept_loss:
-        tell(consequences.OF_NEW_CLUSTER_ID)
     with keeping_owner(loaded.node_folder(node_id, data_dir)):
         last_index, cluster_id = vote_alone(loaded, node_id, data_dir, accept_loss=accept_loss)
     if not accept_loss:
@@ -270,6 +268,7 @@ def recover(
             "every other node has to join again with an empty folder. "
             f"{consequences.OF_NEW_CLUSTER_ID}. If you accept this, add --accept-loss"
         )
+    tell(consequences.OF_NEW_CLUSTER_ID)
     again = start_command(config, node_id, data_dir)
     told = (
         f"{node_id} has the only vote, and the log up to entry {last_index}. The cluster has the new id "

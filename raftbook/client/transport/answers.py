@@ -83,8 +83,10 @@ def problem_from(document: object) -> ProblemError | None:
 
 
 def unexpected_answer(url: str, status: int) -> ProblemError:
-    return ProblemError(
-        status,
-        "unexpected_answer",
-        f"the server at {url} is not a raftbook node (status {status}); check the URL",
-    )
+    if status in (502, 503, 504):
+        detail = (
+            f"the server at {url} is not a raftbook node, or a proxy that reaches none (status {status}); try again"
+        )
+    else:
+        detail = f"the server at {url} is not a raftbook node (status {status}); check the URL"
+    return ProblemError(status, "unexpected_answer", detail)

@@ -27,8 +27,10 @@ NEW_LIST_S: Final = 2.0
 """The same for a list of voters that is new to the client. A slower node may show that another list has followed."""
 SILENT_S: Final = 0.5
 """How long to wait for a majority after the first answer. Then the nodes that have answered fetch the signatures."""
-RELAY_S: Final = 60.0
-"""How long the client then asks only such a node, before it tries the other addresses again."""
+DOUBTED_S: Final = 2.0
+"""The same after such a node has misled the client. So it cannot take over again just by being the fastest."""
+FETCHER_S: Final = 60.0
+"""How long the client asks only such a node, before it tries the other addresses again."""
 _VOTERS: Final = "/v1/voters"
 _CANNOT_RELAY: Final = "this server does not fetch signatures, since it is an instance or runs an older release"
 _ATTEMPTS: Final = 3
@@ -120,16 +122,34 @@ class Answers:
         return NoQuorumError(
             "no majority of the voters has signed the same text with the keys of their list: "
             + "; ".join(f"{url}: {told[url]}" for url in sorted(told))
-            + ". Try again when a majority can be reached from here"
+            + ". Try again when a majority can be reached from here. If voters are lost for good, as after a recovery, "
+            "the operator must first remove them with `raftbook cluster remove-node`"
         )
 
 
 @dataclass
-class Relay:
-    """The node that has fetched the signatures since the others did not answer, and `until` when it is asked first."""
+class Fetcher:
+    """The node that fetches the signatures for a client, since the others have not answered."""
 
-    url: str | None = None
-    until: float = 0.0
+    silent_s: float = SILENT_S
+    """How long the others may take."""
+    _url: str | None = None
+    _until: float = 0.0
+
+    def among(self, urls: Sequence[str]) -> str | None:
+        """Returns the node's URL, as long as only that node is asked."""
+        return self._url if self._url in urls and asyncio.get_running_loop().time() < self._until else None
+
+    def choose(self, url: str) -> None:
+        self._url, self._until, self.silent_s = url, asyncio.get_running_loop().time() + FETCHER_S, SILENT_S
+
+    def forget(self) -> None:
+        self._url = None
+
+    def doubt(self) -> None:
+        """Asks all nodes again, and waits longer for them."""
+        if self._url is not None:
+            self._url, self.silent_s = None, DOUBTED_S
 
 
 class _Question(NamedTuple):
@@ -146,11 +166,11 @@ class _Question(NamedTuple):
 
 
 class Collector:
-    """Asks the nodes at `urls`. It waits for each of them for `timeout_s`, and keeps `relay` up to date."""
+    """Asks the nodes at `urls`. It waits for each of them for `timeout_s`, and keeps `fetcher` up to date."""
 
-    def __init__(self, http: HttpExchange, urls: Iterable[str], timeout_s: float, relay: Relay | None = None) -> None:
+    def __init__(self, http: HttpExchange, urls: Iterable[str], timeout_s: float, fetcher: Fetcher) -> None:
         self._http, self._urls, self._timeout_s = http, tuple(urls), timeout_s
-        self._relay = relay or Relay()
+        self._fetcher = fetcher
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> Note:
         """See `RaftbookClient.signed`."""
@@ -160,6 +180,8 @@ class Collector:
             if note is not None or not answers.differ:
                 break
         if note is None:
+            if answers.differ:
+                self._fetcher.doubt()
             raise answers.failure(voters.majority, self._http.authenticator.node_at)
         return note
 
@@ -181,6 +203,8 @@ class Collector:
                 newest.followed_by(offered)  # It raises unless the list may follow the trusted one.
         if note is not None:
             return with_chain(note, [*known, *answers.handovers])
+        if answers.differ:
+            self._fetcher.doubt()
         # Without a list, the majority is unknown. One refusal decides, unless a node has signed.
         majority = trusted.majority if trusted is not None else len(self._urls) if answers.notes else 1
         error = answers.failure(majority, self._http.authenticator.node_at)
@@ -189,18 +213,17 @@ class Collector:
         raise error
 
     async def _collect(self, question: _Question) -> tuple[Answers, Note | None]:
-        relay, now = self._relay, asyncio.get_running_loop().time()
-        if relay.url in self._urls and now < relay.until:
-            answers = await self._round(question, relay.url)
+        if (fetcher := self._fetcher.among(self._urls)) is not None:
+            answers = await self._round(question, fetcher)
             if (note := question.signed(answers)) is not None or answers.differ:
                 return answers, note
         answers = await self._round(question, None)
         note = question.signed(answers)
         if note is not None and (not answers.relays or question.signed(answers.direct()) is not None):
-            relay.url = None
+            self._fetcher.forget()
         elif note is not None:
             helpers = Counter(url for source, url in answers.relays.items() if source in answers.notes)
-            relay.url, relay.until = helpers.most_common(1)[0][0], now + RELAY_S
+            self._fetcher.choose(helpers.most_common(1)[0][0])
         return answers, note
 
     async def _round(self, question: _Question, relay: str | None) -> Answers:
@@ -227,7 +250,7 @@ class Collector:
             if relay is None or question.path == _VOTERS:
                 asking = {self._start(question, answers, url) for url in (self._urls if relay is None else [relay])}
                 await wait(lambda: answers.answering)
-                await wait(is_signed, SILENT_S)
+                await wait(is_signed, self._fetcher.silent_s)
             if relay is not None or (not is_signed() and self._needs_relay(question, answers)):
                 for url in answers.answering if relay is None else [relay]:
                     voters = _voters_to_ask(question, answers.notes.get(url))

@@ -186,7 +186,7 @@ class Auditor:
         """A checkpoint whose signatures prove that the voters had no more blocks when they were asked."""
         checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=consistency)
         if checkpoint.extensions.get("read") != consistency:
-            raise NoQuorumError("the voters got another request than the instance has sent")
+            raise self._misled("the voters got another request than the instance has sent")
         return checkpoint
 
     async def _checkpoint(self, known_size: int, *, insists: bool) -> Checkpoint:
@@ -200,8 +200,13 @@ class Auditor:
         if signed.size < known_size and (proven := await self._proven_newest()).size < known_size:
             return proven
         if signed.size < max(known_size, self._least_size) or signed.extensions:
-            raise NoQuorumError("the nodes show an old checkpoint")
+            raise self._misled("the nodes show an old checkpoint")
         return signed
+
+    def _misled(self, problem: str) -> NoQuorumError:
+        """If one node fetches the signatures, it may be the cause. So the next round asks all nodes."""
+        self._client._doubt_fetcher()  # noqa: SLF001 (no program needs it)
+        return NoQuorumError(problem)
 
     async def _confirm(self, *, insists: bool) -> None:
         """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing."""

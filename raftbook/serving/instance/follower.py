@@ -39,6 +39,8 @@ WITNESS_S: Final = 5.0
 """How long a voter may take to sign its books."""
 BOOKS_S: Final = 30.0
 """How long a node may take to send books that a majority has."""
+MOST_FAILURES: Final = 3
+"""After so many failures in a row, the follower no longer prefers the node that fetches the signatures."""
 
 
 class Fill(NamedTuple):
@@ -101,9 +103,9 @@ class Follower:
 
     def leave(self, problem: str, *, has_lied: bool = False) -> None:
         """Continues at another node. After a lie, it takes new books there."""
+        self._doubt(self.url)
         if has_lied:
-            _log.warning("a node has sent something false; taking new books", url=self.url, problem=problem)
-            self.is_refuted = True
+            self._refute(self.url, problem)
         if self._following is not None:
             self.problem = problem
             self._following.cancel()
@@ -113,7 +115,7 @@ class Follower:
         while True:
             urls = sorted(self._client.urls)
             url = urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url
-            url = self._relay() or url
+            url = self._fetcher() or url
             following = asyncio.create_task(self._follow(url), name="tape")
             try:
                 await asyncio.wait([following])
@@ -125,20 +127,30 @@ class Follower:
             self.url, self.lost = None, self.lost or (asyncio.get_running_loop().time(), time.time_ns())
             if error is not None:
                 self._take_failure(url, error)
+            if failures >= MOST_FAILURES:
+                self._doubt(url)
             await pause(failures)
 
-    def _relay(self) -> str | None:
-        """The node that fetches the signatures, while the others cannot be reached from here."""
-        return self._client._relay.url  # noqa: SLF001 (no program needs to know it)
+    def _fetcher(self) -> str | None:
+        return self._client._fetcher_url()  # noqa: SLF001 (no program needs to know it)
+
+    def _doubt(self, url: str | None) -> None:
+        if url == self._fetcher():
+            self._client._doubt_fetcher()  # noqa: SLF001 (as above)
+
+    def _refute(self, url: str | None, problem: str) -> None:
+        _log.warning("a node has sent something false; taking new books", url=url, problem=problem)
+        self.is_refuted = True
+        self._doubt(url)
 
     def _take_failure(self, url: str, error: BaseException) -> None:
         if not isinstance(error, RaftbookError | TimeoutError):
             raise error
         self.problem = f"{url}: {str(error) or 'no answer in time'}"
         code = getattr(error, "code", None)
-        if isinstance(error, TapeError) or code == "unexpected_answer":
-            _log.warning("a node has sent something false; taking new books", url=url, problem=str(error))
-            self.is_refuted = True
+        is_error_page = isinstance(error, ProblemError) and error.status >= 400  # Such as a proxy's, in an outage.
+        if isinstance(error, TapeError) or (code == "unexpected_answer" and not is_error_page):
+            self._refute(url, str(error))
         elif code == "sequence_ahead":
             self.is_refuted = True  # Either that node is far behind, or the last one has made up its log index.
 
@@ -201,10 +213,10 @@ class Follower:
         """Follows the tape from these books until a majority of the voters has had the same. Then it serves them."""
         first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
         books = Books(first)
-        if (relay := self._relay()) is None:
+        if (fetcher := self._fetcher()) is None:
             asking = [self._witness(other, books.index) for other in self._client.urls]
         else:
-            asking = [self._witness(relay, books.index, voter=voter) for voter in voters.names]
+            asking = [self._witness(fetcher, books.index, voter=voter) for voter in voters.names]
         books.witnesses = {voter: witness for seen in await asyncio.gather(*asking) for voter, witness in seen.items()}
         books.hear_witnesses(books.index)
         while len(books.agree) < voters.majority:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from starlette.responses import JSONResponse
+from starlette.responses import JSONResponse, PlainTextResponse
+from structlog.testing import capture_logs
 
 from raftbook.cluster.node import peer_signatures
 from raftbook.cluster.replication.network.messages import SIGNING_VERSION
 from raftbook.errors import NoQuorumError
 from raftbook.notary.notes import Note
 from raftbook.notary.receipts import check_receipt
-from raftbook.vocabulary.commands import RevokeKey
+from raftbook.vocabulary.commands import RemoveNode, RevokeKey
 from tests.serving.instance.conftest import refusal
 from tests.serving.instance.test_lies import answer_for_all, assert_sound, assert_stalled
 from tests.support.keyed_venue import ALICE
@@ -158,6 +159,70 @@ async def test_a_node_that_repeats_an_old_checkpoint_makes_the_books_stale(venue
     old = (instance.path / "checkpoint").read_text()
     answer_for_all(venue, "/v1/checkpoint", lambda _: old)
     await assert_stalled(instance)
+
+
+def slow_down_others(venue):
+    """n1 answers so much faster than the others that it gets to fetch their signatures. Returns its URL."""
+    fastest, *others = venue.listeners
+
+    def slow(app):
+        async def serve(scope, receive, send):
+            await asyncio.sleep(0.8)
+            await app(scope, receive, send)
+
+        return serve
+
+    venue.apps.update({url: slow(venue.apps[url]) for url in others})
+    return fastest
+
+
+async def test_the_fastest_node_cannot_keep_an_instance_stale_with_old_checkpoints(venue):
+    fastest = slow_down_others(venue)
+    instance = await venue.instance()
+    await venue.trade(1)
+    app, old = venue.apps[fastest], PlainTextResponse((instance.path / "checkpoint").read_text())
+
+    async def replaying(scope, receive, send):
+        is_replayed = scope["path"] == "/v1/checkpoint" and b"nonce=" not in scope["query_string"]
+        await (old if is_replayed else app)(scope, receive, send)
+
+    venue.apps[fastest] = replaying
+    await venue.trade(10)
+    await asyncio.sleep(5)
+    await assert_sound(instance, venue)
+
+
+async def test_an_instance_does_not_return_to_the_fastest_node_after_its_lie(venue):
+    fastest = slow_down_others(venue)
+    instance = await venue.instance()
+    assert instance.source == fastest
+    instance.auditor.follower.leave("a false tape", has_lied=True)
+    await venue.trade(5)
+    assert (await assert_sound(instance, venue))["node_url"] != fastest
+
+
+async def test_an_outage_behind_a_proxy_is_no_lie(venue):
+    public, _ = hide_others(venue, silently=True)
+    instance = await venue.instance()
+    app, venue.apps[public] = venue.apps[public], PlainTextResponse("Bad Gateway", 502)
+    with capture_logs() as logs:
+        venue.listeners[public].cut(refuse=True)
+        venue.listeners[public].heal()
+        await asyncio.sleep(30)
+    assert [log for log in logs if "something false" in log["event"]] == []
+    assert instance.auditor.stale_since is not None
+    venue.apps[public] = app
+    await venue.trade(20)
+    assert (await assert_sound(instance, venue))["unchecked"] == []
+
+
+async def test_the_error_says_to_remove_lost_voters_and_that_is_enough(venue, client):
+    venue.leader.execute(RemoveNode("n3"))
+    venue.leader.peer_signatures.disconnected("n2")
+    with pytest.raises(NoQuorumError, match="first remove them with `raftbook cluster remove-node`"):
+        await client.voters()
+    venue.leader.execute(RemoveNode("n2"))
+    assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n1",)
 
 
 async def test_what_a_node_tells_of_refusals_does_not_count_while_another_node_answers(venue):
