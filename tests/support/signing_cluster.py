@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 from msgspec.structs import replace
 
@@ -66,6 +67,8 @@ async def signing_cluster(count: int = 3, *, is_upgraded: bool = True) -> AsyncI
     leader.execute(*KEYS)
     leader.enter_keys()
     async with AsyncExitStack() as opened:
+        # Log time moves only with entries here, so clients must not let it go on by their own clocks.
+        opened.enter_context(patch("raftbook.client.transport.authentication.steady_ns", lambda: 0))
         cluster = SigningCluster(leader, urls, opened)
         for node_id, listener in listeners.items():
             server = await opened.enter_async_context(cluster.servers[node_id])

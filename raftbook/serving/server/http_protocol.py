@@ -524,7 +524,10 @@ class Exchange:
                 self._begin(message["status"], message["headers"])
             return
         body = b"" if self.is_head else message.get("body", b"")
-        self._connection.transport.writelines((self._head, body))
+        if body:
+            self._connection.transport.writelines((self._head, body))
+        else:  # From Python 3.12 on, asyncio's `writelines` may wait for ever to send an empty last piece.
+            self._connection.transport.write(self._head)
         self._head = b""
         if self._unwritten_bytes is not None:
             self._unwritten_bytes -= len(body)
