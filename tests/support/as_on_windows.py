@@ -7,6 +7,7 @@ libraries still know that they run on Linux. So the modules that then ask for su
 from __future__ import annotations
 
 import ast
+import signal
 import sys
 from functools import partial
 from importlib import import_module
@@ -75,6 +76,7 @@ def become_windows() -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background ignores the signal.
     become_windows()
     del sys.argv[0]
     exec(sys.argv[0], {})
