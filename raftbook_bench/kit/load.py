@@ -480,6 +480,8 @@ class Generator:
         before = await self._usage()
         self._from, own_cpu_s = time.perf_counter(), time.process_time()
         await self._pass(seconds)
+        while not (result.commands or result.busy) and time.perf_counter() < self._from + DEADLINE_S:
+            await self._pass(0.02)  # A short run may fall into one pause of the machine.
         self._until = time.perf_counter()
         result.elapsed_s, result.own_cpu_s = self._until - self._from, time.process_time() - own_cpu_s
         result.usage = [
