@@ -1050,7 +1050,7 @@ class RaftbookClient:
         freshness = given(consistency=read.get("consistency"), at_least=_text(read.get("at_least")))
         asked = given(**parameters)
         await self._choose_node()
-        seen_index = None if "at_least" in freshness else self._leader.at_least
+        seen_index = None if freshness else self._leader.at_least  # Nodes refuse both together.
         freshness |= given(at_least=_text(seen_index))
         answer = await self.get(path, {**asked, **freshness}, wait_s=READ_WAIT_S if freshness else 0.0)
         self._leader.has_read(seen_index or 0)
