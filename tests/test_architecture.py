@@ -192,7 +192,8 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
         and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.desk.service"])
     }
     signing = {"v1.signed.notes", "v1.signed.relay"}
-    assert reaching <= {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", *signing}
+    telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
+    assert reaching <= {*telling, *signing}
 
 
 def looks_at_the_engine(tree: ast.Module) -> list[str]:

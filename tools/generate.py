@@ -69,6 +69,7 @@ TYPES: Final[Mapping[str, Any]] = {
     "AssetTotals": http_answers.AssetTotals,
     "AccountValue": http_answers.AccountValue,
     "Need": http_answers.Need,
+    "OperatorNeed": http_answers.OperatorNeed,
     "ClusterNode": http_answers.Peer,
     "FixSession": http_answers.FixSession,
     "FixSummary": http_answers.FixSummary,

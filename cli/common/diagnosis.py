@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sized
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from cli.common.access import PROBE_TIMEOUT_S
 from cli.common.options import DEFAULT_ACCOUNT
 from cli.display.errors import sentence_of, tell_warning
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+from raftbook.queries.attention import RUNS_ALONE, cluster_needs, need, needs_of, no_quorum
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 _Rows = TypeVar("_Rows", bound=Sized)
-
-RUNS_ALONE: Final = "is running, but its peers cannot reach it"
 
 
 async def why_no_quorum(client: RaftbookClient) -> str | None:
@@ -27,6 +27,40 @@ async def why_no_quorum(client: RaftbookClient) -> str | None:
     except (UnreachableError, ProblemError):
         return None  # The error that led here already says why.
     return None if cluster["quorum"] else no_quorum(cluster, await reasons_of_absence(cluster))
+
+
+async def needs_at(
+    client: RaftbookClient, cluster: Mapping[str, Any], reasons: Mapping[str, str], **read: Any
+) -> list[dict[str, Any]]:
+    """The node's list of all that needs an operator. An older release has none, and the list says so.
+
+    `cluster` and `reasons` may know more than the node, such as why a peer is unreachable. Then their words are used.
+    """
+    listed: list[dict[str, Any]]
+    try:
+        listed = [dict(one) for one in await client.needs(**read)]
+    except ProblemError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        listed = [need("unchecked", "this node runs an older release, so disks and certificates were not checked")]
+        listed += [one for it in await client.instruments(**read) for one in needs_of(it, client.log_time_now)]
+
+    def subject(one: Mapping[str, str]) -> tuple[str | None, ...]:
+        return one["reason"], one.get("node"), one.get("shard")
+
+    seen = list(cluster_needs(cluster, reasons))
+    subjects = set(map(subject, seen))
+    return [*seen, *(one for one in listed if subject(one) not in subjects)]
+
+
+def sentence_about(one: Mapping[str, str]) -> str:
+    """A need, after its shard and its symbol. Pure."""
+    return ": ".join(one[name] for name in ("shard", "symbol", "detail") if name in one)
+
+
+def advice(cluster: Mapping[str, Any], reasons: Mapping[str, str]) -> list[str]:
+    """The needs that the answer to GET /v1/cluster shows by itself, as sentences. Pure."""
+    return [sentence_about(one) for one in cluster_needs(cluster, reasons)]
 
 
 async def reasons_of_absence(cluster: Mapping[str, Any]) -> dict[str, str]:
@@ -51,38 +85,6 @@ async def _probe(address: str) -> str:
         return reason_of(error)
     writer.close()
     return RUNS_ALONE
-
-
-def no_quorum(cluster: Mapping[str, Any], reasons: Mapping[str, str]) -> str:
-    """`no quorum: 1 of 3 nodes reachable; n2 127.0.0.1:7102 refused, …; start it with …`. Pure."""
-    if "shards" in cluster:
-        return "; ".join(
-            f"{shard['shard']}: {no_quorum(shard['cluster'], {}) if shard['cluster'] else shard['problem']}"
-            for shard in cluster["shards"]
-            if not shard["cluster"] or not shard["cluster"]["quorum"]
-        )
-    nodes = [node for node in cluster["nodes"] if node.get("is_voter", True)]
-    missing = [node for node in nodes if not node["reachable"]]
-    if not missing:
-        return (
-            f"no quorum: {nodes[0]['id']} waits for nodes that joined after it was configured; start them, or give the "
-            "URL of one of them"
-        )
-    absent = ", ".join(
-        f"{node['id']} {node['peer_address']} {reasons.get(node['id'], 'does not answer')}" for node in missing
-    )
-    reachable = f"{len(nodes) - len(missing)} of {len(nodes)} nodes reachable"
-    return f"no quorum: {reachable}, so no order can be executed; {absent}; {what_helps(missing, reasons)}"
-
-
-def what_helps(missing: list[Mapping[str, Any]], reasons: Mapping[str, str]) -> str:
-    """`start it with …`, or `start them with … and …`. For nodes that are running, names their logs. Pure."""
-    stopped = [node["id"] for node in missing if reasons.get(node["id"]) != RUNS_ALONE]
-    commands = " and ".join(f"`raftbook node start --config FILE --id {node_id}`" for node_id in stopped)
-    steps = [f"start {'it' if len(stopped) == 1 else 'them'} with {commands}"] if stopped else []
-    if len(stopped) < len(missing):
-        steps.append("the nodes' logs say why they are not connected (`peer_not_connected`)")
-    return "; ".join(steps)
 
 
 async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: Mapping[str, Any]) -> str | None:
@@ -195,15 +197,3 @@ async def _unknown(read: Awaitable[object], reason: Reason) -> str | None:
     except RaftbookError:
         return None  # The user sees the refusal in any case.
     return None
-
-
-def about_settings(different: Mapping[str, Mapping[str, str]]) -> list[str]:
-    """A sentence for each setting that differs between nodes. `different` has its value by node."""
-    sentences = []
-    for name, values in different.items():
-        nodes: dict[str, list[str]] = {}
-        for node_id, value in sorted(values.items()):
-            nodes.setdefault(value, []).append(node_id)
-        found = " and ".join(f"{value} at {', '.join(node_ids)}" for value, node_ids in nodes.items())
-        sentences.append(f"{name} is {found}; give all nodes the same value, and restart those that you change")
-    return sentences

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
 from cli.display.venue import limits_words, moment, schedule_words
+from raftbook.queries.attention import release_text
 from raftbook.vocabulary.commands import SetLimits
 
 if TYPE_CHECKING:
@@ -381,11 +382,6 @@ def account_table(account: Json) -> FittingTable:
 
 def short_digest(node: Json) -> str:
     return (node["digest"] or "")[:DIGEST_SHOWN]
-
-
-def release_text(node: Json) -> str:
-    """The version, and the newest feature level that it knows. Two releases call themselves 0.3.0."""
-    return f"{node['release']} (level {node['newest_level']})" if node.get("release") else ""
 
 
 NODES: Final = (

@@ -15,7 +15,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widget import Widget
 from textual.widgets import DataTable, Footer, Sparkline, Static
 
-from cli.commands.operating.cluster import advice
+from cli.common.diagnosis import advice
 from cli.display.live_book import FRAME_INTERVAL_S, LiveLadder, live_ladder, node_names
 from cli.display.render import hidden_lines
 from cli.display.tables import (

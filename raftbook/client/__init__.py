@@ -86,6 +86,7 @@ __all__ = [
     "NodeDigests",
     "NodeHistory",
     "Omitted",
+    "OperatorNeed",
     "Order",
     "OrderBook",
     "OrderChange",

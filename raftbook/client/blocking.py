@@ -426,6 +426,7 @@ class SyncClient(Blocking[RaftbookClient]):
     usage = blocking(RaftbookClient.usage)
     account_value = blocking(RaftbookClient.account_value)
     attention = blocking(RaftbookClient.attention)
+    needs = blocking(RaftbookClient.needs)
     money = blocking(RaftbookClient.money)
     account = blocking(RaftbookClient.account)
     assets = blocking(RaftbookClient.assets)

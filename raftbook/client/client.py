@@ -70,6 +70,7 @@ if TYPE_CHECKING:
         LedgerLine,
         Need,
         Node,
+        OperatorNeed,
         Order,
         OrderBook,
         Payout,
@@ -771,8 +772,16 @@ class RaftbookClient:
         return cast("AccountValue", document_of(answer))
 
     async def attention(self, **read: Unpack[ReadOptions]) -> Table[Need]:
-        """Returns what waits for an operator, such as halted instruments and contracts to settle."""
+        """Returns the instruments that wait for an operator. `needs` also has all that the nodes need."""
         return documents_of(await self._read("/v1/attention", read))
+
+    async def needs(self, **read: Unpack[ReadOptions]) -> Table[OperatorNeed]:
+        """Returns all that needs an operator: in the cluster, at each node, and in the markets.
+
+        It is empty if all is well. Without `read` options, it waits for no leader, and works without a majority.
+        """
+        parameters = {**_freshness(read), "wait_s": str(READ_WAIT_S)}
+        return documents_of(await self._ask("/v1/needs", parameters, READ_WAIT_S + 1))
 
     async def money(self, **read: Unpack[ReadOptions]) -> Table[AssetTotals]:
         """Returns for each asset what has come in, and where it is. Requires an admin key."""
@@ -1045,10 +1054,7 @@ class RaftbookClient:
         return await self._ask(path, dict(parameters or {}), wait_s)
 
     async def _read(self, path: str, read: ReadOptions, **parameters: str | None) -> Answer:
-        if unknown := sorted(read.keys() - {"consistency", "at_least"}):
-            raise TypeError(f"{unknown[0]}: unknown argument; a read also takes consistency and at_least")
-        freshness = given(consistency=read.get("consistency"), at_least=_text(read.get("at_least")))
-        asked = given(**parameters)
+        freshness, asked = _freshness(read), given(**parameters)
         await self._choose_node()
         seen_index = None if freshness else self._leader.at_least  # Nodes refuse both together.
         freshness |= given(at_least=_text(seen_index))
@@ -1099,3 +1105,9 @@ def _order_name(account: str, client_order_id: str | None, order_id: int | None)
         raise ValueError("give either client_order_id or order_id")
     name = given(client_order_id=client_order_id) if order_id is None else {"order_id": order_id}
     return {**texts(account=account), **name}
+
+
+def _freshness(read: ReadOptions) -> dict[str, str]:
+    if unknown := sorted(read.keys() - {"consistency", "at_least"}):
+        raise TypeError(f"{unknown[0]}: unknown argument; a read also takes consistency and at_least")
+    return given(consistency=read.get("consistency"), at_least=_text(read.get("at_least")))

@@ -639,6 +639,43 @@ class Need(TypedDict):
     detail: str
 
 
+class OperatorNeed(TypedDict):
+    """Something that needs an operator. `detail` says what is wrong, and what to do.
+
+    It has a `symbol` if it is about an instrument, and may have a `node`. A gateway adds the `shard`. The reason
+    `unchecked` means that a node or its history has not answered. Later releases may add reasons.
+    """
+
+    reason: Literal[
+        "halted",
+        "volatility_auction",
+        "not_settled",
+        "offsets_run_out",
+        "no_quorum",
+        "no_leader",
+        "unreachable",
+        "kept_out",
+        "not_connected",
+        "lagging",
+        "vote_pending",
+        "disk_full",
+        "disk_filling",
+        "certificate_expires",
+        "history_fails",
+        "history_gaps",
+        "wrong_clock",
+        "different_settings",
+        "different_releases",
+        "upgrade_unfinished",
+        "fix_reports_lost",
+        "unchecked",
+    ]
+    detail: str
+    symbol: NotRequired[str]
+    node: NotRequired[str]
+    shard: NotRequired[str]
+
+
 class ClusterNode(TypedDict):
     """One node as the answering node sees it. Figures are None if the answering node has not heard from it.
 

@@ -13,7 +13,7 @@ contracts        positions and payouts
 sessions         FIX sessions, as an operator sees them
 kept_session     one FIX session, as its connection reads it
 worth            what an account is worth in one asset
-attention        what waits for an operator
+attention        what needs an operator: markets, the cluster and its nodes
 """
 
 from __future__ import annotations

@@ -1,19 +1,58 @@
-"""What waits for an operator.
+"""What needs an operator: in the markets, in the cluster, and on the machine of one node.
 
-The rule reads the listing of an instrument, so `raftbook instrument attention` also works with nodes of older releases.
+The rules for markets and for the cluster read documents of /v1. So the command line can also apply them to a node of an
+older release, which has no GET /v1/needs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Literal, NamedTuple
 
+from raftbook.vocabulary.commands import FIRST_LEVELS, SetAccountLimits
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, SECOND_NS
 
+Json = Mapping[str, Any]
+MarketReason = Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+ClusterReason = Literal[
+    "no_quorum",
+    "no_leader",
+    "unreachable",
+    "kept_out",
+    "not_connected",
+    "lagging",
+    "vote_pending",
+    "disk_full",
+    "disk_filling",
+    "certificate_expires",
+    "history_fails",
+    "history_gaps",
+    "wrong_clock",
+    "different_settings",
+    "different_releases",
+    "upgrade_unfinished",
+    "fix_reports_lost",
+    "unchecked",
+]
+
+EXPIRES_SOON: Final = timedelta(days=30)
+RUNS_ALONE: Final = "is running, but its peers cannot reach it"
+
 _YEAR_NS: Final = 366 * DAY_NS
+_WRONG_CLOCK_S: Final = 1.0
+_FILLING_RESERVES: Final = 4
+"""A disk is filling if less than so many reserves are free. The history stops at two, and orders stop at one."""
+_HAVE_MOVED: Final = (
+    "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
+)
 
 
-def needs_of(instrument: Mapping[str, Any], now_ns: int) -> Iterator[dict[str, str]]:
+def need(reason: ClusterReason, detail: str, node_id: str | None = None) -> dict[str, str]:
+    return {"reason": reason, "detail": detail, **({} if node_id is None else {"node": node_id})}
+
+
+def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields what an instrument, as GET /v1/instruments has it, waits for an operator to do."""
     symbol, status, schedule = instrument["symbol"], instrument["status"], instrument.get("schedule", {})
     offsets, until_ns = schedule.get("offsets", ()), min(now_ns + _YEAR_NS, schedule.get("end_time", MAX_INTEGER))
@@ -36,3 +75,214 @@ def needs_of(instrument: Mapping[str, Any], now_ns: int) -> Iterator[dict[str, s
     for reason, (applies, detail) in needs.items():
         if applies:
             yield {"symbol": symbol, "reason": reason, "detail": detail}
+
+
+class Condition(NamedTuple):
+    """What only a node itself knows. `free_bytes` is None if its disk is full, or if it has none.
+
+    `missing_peers` are the nodes to which it should be connected, but is not. Each of the `history_gaps` has its first
+    and its last log index. They are None if the history has not answered.
+    """
+
+    node_id: str
+    is_ready: bool
+    missing_peers: Sequence[str]
+    free_bytes: int | None
+    reserve_bytes: int
+    certificate_expires_at: datetime | None
+    ca_expires_at: datetime | None
+    history_fault: str | None
+    history_gaps: Sequence[tuple[int, int]] | None
+
+
+def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
+    """Yields what one node needs. It leaves out what only follows from a need of the `cluster`."""
+    name, now = node.node_id, datetime.fromtimestamp(now_ns // SECOND_NS, UTC)
+    if not node.is_ready and cluster["quorum"] and cluster["leader"] is not None:
+        detail = f"{name} is behind the leader, so its books are out of date; if it does not catch up, read its log"
+        yield need("lagging", detail, name)
+    if apart := [one["id"] for one in cluster["nodes"] if one["reachable"] and one["id"] in node.missing_peers]:
+        yield need("not_connected", f"{name} is not connected to {', '.join(apart)}; check the network", name)
+    if node.free_bytes is not None and node.free_bytes < _FILLING_RESERVES * node.reserve_bytes:
+        detail = (
+            f"the disk of {name} has {node.free_bytes >> 20:,} MiB free, and the node takes no orders below "
+            f"{node.reserve_bytes >> 20:,} MiB; free some space"
+        )
+        yield need("disk_filling", detail, name)
+    for what, end, remedy in (
+        ("certificate", node.certificate_expires_at, f"`raftbook certs renew {name}`, and restart the node"),
+        ("CA", node.ca_expires_at, "`raftbook certs renew ca`, copy ca.pem to every machine, and restart the nodes"),
+    ):
+        if end is not None and end - now < EXPIRES_SOON:
+            detail = f"the {what} of {name} {'expired' if end < now else 'expires'} on {end:%Y-%m-%d}; run {remedy}"
+            yield need("certificate_expires", detail, name)
+    if node.history_fault:
+        yield _failing_history(name, node.history_fault)
+    elif node.history_gaps is None:
+        yield need("unchecked", f"the history of {name} does not answer; it may be catching up, so ask again", name)
+    elif node.history_gaps:
+        (first, last), *others = node.history_gaps
+        detail = (
+            f"the history of {name} lacks log indexes {first:,} to {last:,}{', and later ones' if others else ''}; "
+            "start a node that has them, and it gets them from there"
+        )
+        yield need("history_gaps", detail, name)
+
+
+def _failing_history(node_id: str, fault: str) -> dict[str, str]:
+    return need("history_fails", f"the history of {node_id} does not work: {fault}", node_id)
+
+
+def cluster_needs(cluster: Json, reasons: Mapping[str, str]) -> Iterator[dict[str, str]]:
+    """Yields what a cluster, as GET /v1/cluster has it, needs.
+
+    `reasons` maps the id of an unreachable node to what happens at its address, if that is known.
+    """
+    if "shards" in cluster:
+        for shard in cluster["shards"]:
+            found = cluster_needs(shard["cluster"], {}) if shard["cluster"] else [need("unchecked", shard["problem"])]
+            yield from ({**one, "shard": shard["shard"]} for one in found)
+        return
+    kept_out = cluster.get("kept_out", {})
+    yield from (need("kept_out", why, node_id) for node_id, why in kept_out.items())
+    yield from (need("different_settings", one) for one in about_settings(cluster.get("different_settings", {})))
+    if cluster["quorum"]:
+        yield from _missing_nodes(cluster, reasons)
+    else:
+        is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
+        yield need("no_quorum", no_quorum(cluster, reasons) + (f"; {_HAVE_MOVED}" if is_alone else ""))
+    if full := [node["id"] for node in cluster["nodes"] if node.get("storage_full")]:
+        detail = f"the disk is full at {', '.join(full)}; free some space, or these nodes accept no orders"
+        yield need("disk_full", detail)
+    for node in cluster["nodes"]:
+        if node.get("history_fault"):
+            yield _failing_history(node["id"], node["history_fault"])
+        if abs(ahead_s := node.get("clock_ahead_s") or 0.0) >= _WRONG_CLOCK_S:
+            where = "ahead of" if ahead_s > 0 else "behind"
+            detail = f"the clock of {node['id']} is {abs(ahead_s):,.0f} s {where} the others; check that NTP runs there"
+            yield need("wrong_clock", detail, node["id"])
+    if lost := cluster.get("fix_sessions", {}).get("with_lost_reports"):
+        detail = (
+            f"FIX sessions that have lost reports: {lost:,}; `raftbook fix sessions` shows them, and their clients "
+            "must log on with MsgSeqNum 1"
+        )
+        yield need("fix_reports_lost", detail)
+    if cluster["quorum"]:
+        yield from _unfinished_changes(cluster)
+
+
+def _missing_nodes(cluster: Json, reasons: Mapping[str, str]) -> Iterator[dict[str, str]]:
+    if cluster["leader"] is None:
+        yield need("no_leader", _why_no_leader(cluster))
+    kept_out = cluster.get("kept_out", {})
+    if missing := [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]:
+        absent = ", ".join(" ".join(filter(None, (node["id"], reasons.get(node["id"])))) for node in missing)
+        voters = [node["reachable"] for node in cluster["nodes"] if node.get("is_voter", True)]
+        if 2 * sum(voters) > len(voters):
+            helps = _what_helps(missing, reasons)
+        else:
+            commands = " and ".join(f"`raftbook cluster remove-node {node['id']}`" for node in missing)
+            helps = (
+                "the cluster goes on without their votes. If you have run `raftbook node recover`, start them with "
+                f"empty folders, or run {commands}"
+            )
+        yield need("unreachable", f"unreachable: {absent}; {helps}")
+
+
+def _unfinished_changes(cluster: Json) -> Iterator[dict[str, str]]:
+    nodes = cluster["nodes"]
+    voteless = [one["id"] for one in nodes if one.get("is_voter", True) and one.get("role") in ("observer", "learner")]
+    if cluster.get("next_vote"):
+        yield need("vote_pending", cluster["next_vote"])
+    elif voteless and cluster["leader"] is not None:
+        yield need("vote_pending", f"without a vote: {', '.join(voteless)}; a node gets its vote when it has caught up")
+    releases = {node["id"]: release_text(node) for node in nodes if node.get("release")}
+    if len(set(releases.values())) > 1:
+        which = ", ".join(f"{node_id} runs {release}" for node_id, release in releases.items())
+        detail = f"the releases differ: {which}; install the same one on all nodes, one after the other"
+        yield need("different_releases", detail)
+    level, newest = cluster.get("feature_level") or 1, min(node.get("newest_level") or 1 for node in nodes)
+    if level < newest and cluster["leader"] is not None:
+        detail = (
+            f"all nodes know feature level {newest}, but the cluster has level {level}; when no node will go back to "
+            "an older release, raise it with `raftbook cluster upgrade`"
+        )
+        yield need("upgrade_unfinished", detail)
+    elif missing_limits(cluster, level):
+        detail = (
+            f"the upgrade to feature level {level} is not finished: the limits of accounts were never set, so one "
+            "account can stall the venue; run `raftbook cluster upgrade`"
+        )
+        yield need("upgrade_unfinished", detail)
+
+
+def _why_no_leader(cluster: Json) -> str:
+    voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
+    learners = [node["id"] for node in voters if node["role"] == "learner"]
+    if 2 * sum(node["reachable"] and node["id"] not in learners for node in voters) > len(voters):
+        return "there is no leader; an election is under way, so try again in a second"
+    if 2 * len(learners) < len(voters):
+        return "there is no leader, since the nodes that can vote are no majority; start those that are unreachable"
+    if not any(node["commit_index"] for node in cluster["nodes"]):
+        return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
+    return (
+        f"there is no leader, since the folders of {' and '.join(learners)} are empty or old, and the other nodes are "
+        "no majority. Of these, stop the one with the newest log (`raftbook log dump`: highest term, then highest "
+        "index), and run `raftbook node recover` there"
+    )
+
+
+def no_quorum(cluster: Json, reasons: Mapping[str, str]) -> str:
+    """`no quorum: 1 of 3 nodes reachable; n2 127.0.0.1:7102 refused, …; start it with …`."""
+    if "shards" in cluster:
+        return "; ".join(
+            f"{shard['shard']}: {no_quorum(shard['cluster'], {}) if shard['cluster'] else shard['problem']}"
+            for shard in cluster["shards"]
+            if not shard["cluster"] or not shard["cluster"]["quorum"]
+        )
+    nodes = [node for node in cluster["nodes"] if node.get("is_voter", True)]
+    missing = [node for node in nodes if not node["reachable"]]
+    if not missing:
+        return (
+            f"no quorum: {nodes[0]['id']} waits for nodes that joined after it was configured; start them, or give the "
+            "URL of one of them"
+        )
+    absent = ", ".join(
+        f"{node['id']} {node['peer_address']} {reasons.get(node['id'], 'does not answer')}" for node in missing
+    )
+    reachable = f"{len(nodes) - len(missing)} of {len(nodes)} nodes reachable"
+    return f"no quorum: {reachable}, so no order can be executed; {absent}; {_what_helps(missing, reasons)}"
+
+
+def _what_helps(missing: list[Json], reasons: Mapping[str, str]) -> str:
+    """`start it with …`, or `start them with … and …`. For nodes that are running, names their logs."""
+    stopped = [node["id"] for node in missing if reasons.get(node["id"]) != RUNS_ALONE]
+    commands = " and ".join(f"`raftbook node start --config FILE --id {node_id}`" for node_id in stopped)
+    steps = [f"start {'it' if len(stopped) == 1 else 'them'} with {commands}"] if stopped else []
+    if len(stopped) < len(missing):
+        steps.append("the nodes' logs say why they are not connected (`peer_not_connected`)")
+    return "; ".join(steps)
+
+
+def about_settings(different: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """A sentence for each setting that differs between nodes. `different` has its value by node."""
+    sentences = []
+    for name, values in different.items():
+        nodes: dict[str, list[str]] = {}
+        for node_id, value in sorted(values.items()):
+            nodes.setdefault(value, []).append(node_id)
+        found = " and ".join(f"{value} at {', '.join(node_ids)}" for value, node_ids in nodes.items())
+        sentences.append(f"{name} is {found}; give all nodes the same value, and restart those that you change")
+    return sentences
+
+
+def release_text(node: Json) -> str:
+    """The version, and the newest feature level that it knows. Two releases call themselves 0.3.0."""
+    return f"{node['release']} (level {node['newest_level']})" if node.get("release") else ""
+
+
+def missing_limits(cluster: Json, level: int) -> list[str]:
+    """The limits of accounts that this feature level has, but that were never set for the venue."""
+    if level < FIRST_LEVELS[SetAccountLimits]:
+        return []
+    return [name for name, most in cluster.get("account_limits", {}).items() if most is None]

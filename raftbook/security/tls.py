@@ -32,6 +32,13 @@ class TlsFiles(NamedTuple):
     key_file: Path
 
 
+class Expiry(NamedTuple):
+    """When the certificate of a node expires, and when that of its CA does."""
+
+    certificate: datetime
+    authority: datetime
+
+
 class ClientFiles(NamedTuple):
     """The files of a client's context. None stands for the system's CAs, and for no certificate."""
 
@@ -46,11 +53,11 @@ _files_of_clients: Final[WeakKeyDictionary[ssl.SSLContext, ClientFiles]] = WeakK
 class NodeTls:
     """The contexts of one node. The files are checked each time they are read."""
 
-    def __init__(self, files: TlsFiles, node_id: str, hosts: Sequence[str], certificate: x509.Certificate) -> None:
+    def __init__(self, files: TlsFiles, node_id: str, hosts: Sequence[str], expiry: Expiry) -> None:
         self.files = files
         self._node_id = node_id
         self._hosts = hosts
-        self.expires_at = certificate.not_valid_after_utc
+        self.expires_at, self.ca_expires_at = expiry  # A reload does not read the CA again.
         self.for_clients = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.for_clients.set_alpn_protocols([_HTTP])
         self.accepting_peers = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -84,7 +91,7 @@ class NodeTls:
 
     def reload(self, *, now: datetime) -> None:
         """Uses a renewed certificate for new connections. If it raises CertificateError, nothing has changed."""
-        self.expires_at = check_node_files(self.files, self._node_id, self._hosts, now=now).not_valid_after_utc
+        self.expires_at = check_node_files(self.files, self._node_id, self._hosts, now=now).certificate
         for context in self._contexts:
             context.load_cert_chain(self.files.certificate_file, self.files.key_file)
 
@@ -145,7 +152,7 @@ def cure_of_refusal(files: ClientFiles) -> str:
     return f"{file} was not created by its CA: {make_another}"
 
 
-def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now: datetime) -> x509.Certificate:
+def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now: datetime) -> Expiry:
     """The node's certificate.
 
     Raises CertificateError if a file is not suitable for a node with this id on these hosts.
@@ -194,7 +201,7 @@ def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now
     _check_time(files.certificate_file, certificate, renew, now)
     authority = next((one for one in authorities if certificates.is_signed_by(chain[-1], [one])), authorities[0])
     _check_time(files.ca_file, authority, f"`raftbook certs renew ca --folder {files.ca_file.parent}`", now)
-    return certificate
+    return Expiry(certificate.not_valid_after_utc, authority.not_valid_after_utc)
 
 
 def _check_time(file: Path, certificate: x509.Certificate, command: str, now: datetime) -> None:

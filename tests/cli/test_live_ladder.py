@@ -10,10 +10,10 @@ from itertools import pairwise
 import pytest
 from rich.console import Console
 
-from cli.commands.operating.cluster import advice
-from cli.common.diagnosis import RUNS_ALONE, no_quorum
+from cli.common.diagnosis import advice
 from cli.display.live_book import LadderFrame, LiveLadder, levels_that_fit, live_ladder, node_names, print_book
 from raftbook.client import RaftbookClient
+from raftbook.queries.attention import RUNS_ALONE, no_quorum
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
 from tests.support.sample_orders import ACME, sell

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cli.commands.operating.cluster import advice
+from cli.common.diagnosis import advice
 
 
 @pytest.mark.parametrize(

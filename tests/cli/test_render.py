@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 from rich.console import Console
 
-from cli.commands.operating.cluster import advice
+from cli.common.diagnosis import advice
 from cli.display import render
 from cli.display.tables import FittingTable, utc_time
 from raftbook.client.verification import NodeDigests, judge

@@ -13,47 +13,57 @@ from cli.commands.operating import consequences, upgrade
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
-from cli.common.diagnosis import about_settings, no_quorum, reasons_of_absence, what_helps, why_no_quorum
+from cli.common.diagnosis import needs_at, reasons_of_absence, sentence_about, why_no_quorum
 from cli.common.notes import collect, print_note
-from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.errors import ExitCode, WrongUsageError, sentence_of, tell
 from cli.display.output import OutputFormat, print_result
-from cli.display.render import clusters_view, history_text, release_text
+from cli.display.render import clusters_view, history_text
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.queries.attention import cluster_needs, need
 from raftbook.vocabulary.types import NEWEST_LEVEL, Reason
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
     from raftbook.client import CommandLike, RaftbookClient
 
-WRONG_CLOCK_S: Final = 1.0
 VOTE_WAIT_S: Final = 5.0
 LOOK_AGAIN_S: Final = 0.2
 HISTORY_WAIT_S: Final = 1.0
 RUN_AGAIN: Final = "the feature level is raised, but the upgrade is not finished; run `raftbook cluster upgrade` again"
-HAVE_MOVED: Final = (
-    "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
-)
 
 cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its feature level.", no_args_is_help=True)
 
 
 @cluster_app.command()
 @options.grouped
-def status(*, access: Access, output: options.Output = None) -> None:
-    """Shows all nodes, the leader, how complete each history is, and what is wrong, as seen by the node at --url."""
+def status(
+    *,
+    check: bool = options.flag("--check", "Exit with 1 if anything needs an operator."),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows all nodes, the leader, how complete each history is, and all that needs an operator."""
 
-    async def look(client: RaftbookClient) -> tuple[Json, dict[str, str]]:
+    async def look(client: RaftbookClient) -> Json:
         cluster: Json = dict(await client.cluster())
         if any(node["role"] == "observer" and node["is_voter"] for node in cluster["nodes"]):
             cluster = {**cluster, **await _next_vote(client, cluster)}
         if "shards" not in cluster:
             cluster = {**cluster, "nodes": await _with_histories(client, cluster["nodes"])}
-        return cluster, await reasons_of_absence(cluster)
+        reasons = await reasons_of_absence(cluster)
+        try:
+            needs = await needs_at(client, cluster, reasons)
+        except (ProblemError, UnreachableError) as error:  # What is known of the nodes still helps.
+            unchecked = need("unchecked", f"markets, disks and certificates were not checked: {sentence_of(error)}")
+            needs = [*cluster_needs(cluster, reasons), unchecked]
+        return {**cluster, "needs": needs}
 
-    found, reasons = talk(access, look)
+    found = talk(access, look)
     print_result(found, output, clusters_view)
-    for sentence in advice(found, reasons):
-        tell(sentence)
+    for one in found["needs"]:
+        tell(sentence_about(one))
+    if check and found["needs"]:
+        raise typer.Exit(ExitCode.FAILED)
 
 
 async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Json]:
@@ -78,90 +88,6 @@ async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Jso
         return {**node, "history": history_text(history), "history_complete_from": history.complete_from}
 
     return await asyncio.gather(*map(with_history, nodes))
-
-
-def advice(cluster: Json, reasons: Mapping[str, str]) -> list[str]:
-    """Says what is wrong with the cluster and what to do. Empty if it has a leader and every node is well.
-
-    `reasons` maps the id of an unreachable node to what happens at its address. See `reasons_of_absence`.
-    """
-    if "shards" in cluster:
-        return [
-            f"{shard['shard']}: {sentence}"
-            for shard in cluster["shards"]
-            for sentence in (advice(shard["cluster"], {}) if shard["cluster"] else [shard["problem"]])
-        ]
-    kept_out = cluster.get("kept_out", {})
-    sentences = [*kept_out.values(), *about_settings(cluster.get("different_settings", {}))]
-    if not cluster["quorum"]:
-        is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
-        return [*sentences, no_quorum(cluster, reasons), *([HAVE_MOVED] if is_alone else [])]
-    if cluster["leader"] is None:
-        sentences.append(_why_no_leader(cluster))
-    missing = [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]
-    if missing:
-        absent = ", ".join(" ".join(filter(None, (node["id"], reasons.get(node["id"])))) for node in missing)
-        voters = [node["reachable"] for node in cluster["nodes"] if node.get("is_voter", True)]
-        if 2 * sum(voters) > len(voters):
-            helps = what_helps(missing, reasons)
-        else:
-            commands = " and ".join(f"`raftbook cluster remove-node {node['id']}`" for node in missing)
-            helps = (
-                "the cluster goes on without their votes. If you have run `raftbook node recover`, start them with "
-                f"empty folders, or run {commands}"
-            )
-        sentences.append(f"unreachable: {absent}; {helps}")
-    full = [node["id"] for node in cluster["nodes"] if node.get("storage_full")]
-    if full:
-        sentences.append(f"the disk is full at {', '.join(full)}; free some space, or these nodes accept no orders")
-    for node in cluster["nodes"]:
-        if node.get("history_fault"):
-            sentences.append(f"the history of {node['id']} does not work: {node['history_fault']}")
-        ahead_s = node.get("clock_ahead_s") or 0.0
-        if abs(ahead_s) >= WRONG_CLOCK_S:
-            where = "ahead of" if ahead_s > 0 else "behind"
-            sentences.append(
-                f"the clock of {node['id']} is {abs(ahead_s):,.0f} s {where} the others; check that NTP runs there"
-            )
-    if lost := cluster.get("fix_sessions", {}).get("with_lost_reports"):
-        sentences.append(
-            f"FIX sessions that have lost reports: {lost:,}; `raftbook fix sessions` shows them, and their clients "
-            "must log on with MsgSeqNum 1"
-        )
-    if cluster.get("next_vote"):
-        sentences.append(cluster["next_vote"])
-    releases = {node["id"]: release_text(node) for node in cluster["nodes"] if node.get("release")}
-    if len(set(releases.values())) > 1:
-        which = ", ".join(f"{node_id} runs {release}" for node_id, release in releases.items())
-        sentences.append(f"the releases differ: {which}; install the same one on all nodes, one after the other")
-    level, newest = cluster.get("feature_level") or 1, min(node.get("newest_level") or 1 for node in cluster["nodes"])
-    if level < newest and cluster["leader"] is not None:
-        sentences.append(
-            f"all nodes know feature level {newest}, but the cluster has level {level}; when no node will go back to "
-            "an older release, raise it with `raftbook cluster upgrade`"
-        )
-    elif upgrade.is_unfinished(cluster):
-        sentences.append(
-            f"the upgrade to feature level {level} is not finished: the limits of accounts were never set, so one "
-            "account can stall the venue; run `raftbook cluster upgrade`"
-        )
-    return sentences
-
-
-def _why_no_leader(cluster: Json) -> str:
-    voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
-    learners = [node["id"] for node in voters if node["role"] == "learner"]
-    if 2 * sum(node["reachable"] and node["id"] not in learners for node in voters) > len(voters):
-        return "there is no leader; an election is under way, so try again in a second"
-    if 2 * len(learners) < len(voters):
-        return "there is no leader, since the nodes that can vote are no majority; start those that are unreachable"
-    if not any(node["commit_index"] for node in cluster["nodes"]):
-        return "there is no leader; a new cluster is founded within seconds, unless [cluster] id is set"
-    return (
-        f"there is no leader, since the folders of {' and '.join(learners)} are empty or old, and the other nodes are "
-        "no majority. Of these, stop the one with the newest log (`raftbook log dump`: highest term, then highest "
-        "index), and run `raftbook node recover` there"
-    )
 
 
 @cluster_app.command("upgrade")

@@ -15,7 +15,7 @@ from cli.commands.trading.market import instruments
 from cli.common import completion, options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first, will_ask
-from cli.common.diagnosis import how_to_stop
+from cli.common.diagnosis import how_to_stop, needs_at, sentence_about
 from cli.common.obstacles import refusal_of_key
 from cli.common.submission import submit_and_report, submit_each, submits, with_plain_numbers
 from cli.display.errors import ExitCode, WrongUsageError, option_of, tell
@@ -23,7 +23,6 @@ from cli.display.output import print_result
 from cli.display.tables import FittingTable, Json
 from cli.display.venue import ATTENTION, moment, payout_words, skipped_trades, timetable_view
 from raftbook.errors import ConfigError, ProblemError, RaftbookError
-from raftbook.queries.attention import needs_of
 from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Settle, Uncross
 from raftbook.vocabulary.types import Reason, TradingStatus
 
@@ -61,14 +60,21 @@ app.command("list")(instruments)
 @app.command()
 @options.grouped
 def attention(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists what waits for an operator: halts, volatility auctions, contracts to settle, and old schedules."""
+    """Lists the instruments that wait for an operator, and warns of all that the cluster needs.
 
-    async def find(client: RaftbookClient) -> list[Json]:
-        listed = await client.instruments(**read._asdict())
-        return [need for instrument in listed for need in needs_of(instrument, client.log_time_now)]
+    For a script, use `raftbook cluster status --check`, which fails if anything needs an operator.
+    """
 
-    found = talk(access, find)
-    print_result(found, output, partial(FittingTable, None, ATTENTION) if found else lambda _: "Nothing waits for you.")
+    async def find(client: RaftbookClient) -> Sequence[Json]:
+        return await needs_at(client, await client.cluster(), {}, **read._asdict())
+
+    needs = talk(access, find)
+    markets = [{name: need[name] for name in ("symbol", "reason", "detail")} for need in needs if "symbol" in need]
+    words = "The cluster needs you." if needs else "Nothing waits for you."
+    print_result(markets, output, partial(FittingTable, None, ATTENTION) if markets else lambda _: words)
+    for need in needs:
+        if "symbol" not in need:
+            tell(sentence_about(need))
 
 
 @app.command()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from cli.display.errors import WrongUsageError
 from cli.display.venue import limits_words
-from raftbook.vocabulary.commands import FIRST_LEVELS, SetAccountLimits
+from raftbook.queries.attention import missing_limits
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
@@ -39,17 +39,6 @@ class Change(NamedTuple):
         return limits_words(self.command) + self.remark
 
 
-def is_unfinished(cluster: Json) -> bool:
-    """Whether the feature level has limits of accounts, but those of the venue were never set."""
-    return bool(_missing_limits(cluster, cluster.get("feature_level") or 1))
-
-
-def _missing_limits(cluster: Json, level: int) -> list[str]:
-    if level < FIRST_LEVELS[SetAccountLimits]:
-        return []
-    return [name for name, most in cluster.get("account_limits", {}).items() if most is None]
-
-
 def level_after_upgrade(cluster: Json) -> int:
     """The newest level that any node knows. If another node does not know it, the refusal names that node."""
     return max(node.get("newest_level") or 1 for node in cluster["nodes"])
@@ -69,7 +58,7 @@ async def read_cluster(client: RaftbookClient, *, at_least: int | None = None) -
 
 async def changes_of(client: RaftbookClient, cluster: Json, *, at_least: int | None = None) -> list[Change]:
     """The limits that the upgrade sets, those of the venue last. Empty if it has them already."""
-    missing = _missing_limits(cluster, level_after_upgrade(cluster))
+    missing = missing_limits(cluster, level_after_upgrade(cluster))
     if not missing:
         return []
     configured = cast("list[Json]", (await client.get("/v1/cluster/configured-limits")).document)

@@ -8,10 +8,10 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, talk
-from cli.common.diagnosis import about_settings
 from cli.display.errors import ExitCode, tell
 from cli.display.output import print_result
 from cli.display.render import verification_table
+from raftbook.queries.attention import about_settings
 
 if TYPE_CHECKING:
     from raftbook.client.verification import Verification

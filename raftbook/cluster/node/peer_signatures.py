@@ -1,6 +1,7 @@
 """Asks another node to sign something for a client, and answers such requests.
 
 The other node answers as if the client had asked it: it looks up the key, and writes the text from its own state.
+GET /v1/needs asks the other nodes for their condition in the same way.
 """
 
 from __future__ import annotations

@@ -88,6 +88,7 @@ from raftbook.errors import (
 from raftbook.notary.handovers import Handover
 from raftbook.records.feed import Feed
 from raftbook.records.history.worker.messages import Settings as HistorySettings
+from raftbook.security.tls import NodeTls
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
 from raftbook.vocabulary.execution import EntryResult, Report
@@ -134,6 +135,7 @@ class NodeService:
         self.node_id = node_id
         self.signer = signer_of(folder.disk, node_id)
         self.draining = False
+        self.tls: NodeTls | None = None
         self.clock = clock
         self._new_history = new_history
         self._wall_clock_ns = wall_clock_ns

@@ -60,7 +60,7 @@ class MemoryService:
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
     next_vote = ""
-    stale_since = None
+    stale_since = tls = None
     draining = storage_full = awaits_handover = False
     has_joined = ready = reaches_majority = True
 

@@ -12,6 +12,7 @@ from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.notary.handovers import Handover
 from raftbook.notary.notes import Signer
+from raftbook.security.tls import NodeTls
 from raftbook.serving.desk.reads import Reads
 from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.execution import Report
@@ -56,6 +57,8 @@ class Node(Service, Protocol):
     def node_id(self) -> str: ...
     @property
     def signer(self) -> Signer: ...
+    @property
+    def tls(self) -> NodeTls | None: ...
     @property
     def peer_signatures(self) -> PeerSignatures: ...
     @property

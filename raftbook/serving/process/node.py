@@ -171,6 +171,7 @@ async def _serve(
         raise ListenAddress.for_clients(node_id, node.api, node.listen_host).failure(error) from error
     random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
     service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
+    service.tls = tls
     transport = transport_of(service, folder, peer_listener, tls)
     with without_looks():
         # It builds the feed of every order that rests.

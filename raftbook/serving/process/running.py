@@ -5,20 +5,19 @@ from __future__ import annotations
 import asyncio
 import resource
 import signal
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Final
 
 from structlog import get_logger
 
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import CertificateError
+from raftbook.queries.attention import EXPIRES_SOON
 from raftbook.security.tls import NodeTls
 
 _log = get_logger()
 
 EXIT_DONE: Final = 0
-
-EXPIRES_SOON: Final = timedelta(days=30)
 
 MAX_DESCRIPTORS: Final = 65_536
 MACOS_DESCRIPTORS: Final = 10_240

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cli.commands.operating.cluster import _with_histories, advice
+from cli.commands.operating.cluster import _with_histories
+from cli.common.diagnosis import advice
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.client import RaftbookClient
 from raftbook.cluster.node.history_keeper import HistoryKeeper

@@ -7,9 +7,8 @@ import asyncio
 import pytest
 from textual.widgets import DataTable, Static
 
-from cli.commands.operating.cluster import advice
 from cli.commands.operating.verify import advice_after
-from cli.common.diagnosis import why_no_quorum
+from cli.common.diagnosis import advice, why_no_quorum
 from cli.display.errors import WrongUsageError
 from cli.files.dry_run import DryRun, in_words
 from cli.files.market_view import view_for
@@ -36,6 +35,7 @@ async def test_a_shard_without_which_an_order_waits_is_named(market, client):
     assert (await why_no_quorum(client) or "").startswith("south: no node of south answers")
     *_, sentence = advice(await client.cluster(), {})
     assert sentence.startswith("south: no node of south answers")
+    assert [(need["shard"], need["reason"]) for need in await client.needs()] == [("south", "unchecked")]
 
 
 async def test_a_dry_run_tries_the_orders_of_one_shard(client):

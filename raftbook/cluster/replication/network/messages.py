@@ -281,7 +281,10 @@ class Settings(_Array, frozen=True, tag=20):
 
 
 class SigningQuestion(_Array, frozen=True):
-    """A client's GET of a signed note. The sender has checked its key. Without keys, `key_id` is empty."""
+    """A client's GET of a signed note, or of the receiver's condition.
+
+    The sender has checked the client's key. Without keys, `key_id` is empty.
+    """
 
     path: Annotated[str, Meta(max_length=64)]
     query: Annotated[str, Meta(max_length=MOST_QUERY_LENGTH)]

@@ -41,6 +41,7 @@ from raftbook.serving.doors.v1.signed.tape import TapeHandlers
 from raftbook.serving.doors.v1.stream.session import Stream
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.doors.v1.venue.needs import CONDITION_PATH, NeedHandlers
 from raftbook.serving.server.entrance import Door
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 
@@ -60,10 +61,14 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
     readers = [kind(desk) for kind in kinds]
+    needs = NeedHandlers(desk, service)
+    relay = Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers)))
+    relay.offer(CONDITION_PATH, needs.tell_condition)
     endpoints = [
         *command_routes(desk),
         *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
-        *Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers))).routes,
+        *routes_of(needs),
+        *relay.routes,
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]

@@ -7,7 +7,6 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cli.common.diagnosis import about_settings
 from raftbook.cluster.config.cluster import (
     BinanceConfig,
     ClusterConfig,
@@ -21,6 +20,7 @@ from raftbook.cluster.replication.network.inquiry import inquire
 from raftbook.cluster.replication.network.messages import SETTINGS_LEVEL, SETTINGS_VERSION, Refusal, decode_handshake
 from raftbook.cluster.replication.network.settings import differences, why_weaker
 from raftbook.cluster.replication.storage.log_segments import Identity
+from raftbook.queries.attention import about_settings
 from tests.cluster.replication.network.test_transport import CLUSTER, HOST, NOWHERE, Stranger, start_node  # noqa: F401
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.waiting import until

@@ -26,6 +26,7 @@ from raftbook.formats.json.answers import (
     TransferDone,
     struct_of,
 )
+from raftbook.queries.attention import ClusterReason, MarketReason
 from raftbook.vocabulary.fields import Account, Asset, Count, Index, Symbol, Time, without_none
 
 
@@ -359,8 +360,22 @@ class Need(Struct, kw_only=True, forbid_unknown_fields=True):
     """Something that an instrument waits for an operator to do. `detail` says what to do."""
 
     symbol: Symbol
-    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+    reason: MarketReason
     detail: str
+
+
+class OperatorNeed(Struct, kw_only=True, forbid_unknown_fields=True):
+    """Something that needs an operator. `detail` says what is wrong, and what to do.
+
+    It has a `symbol` if it is about an instrument, and may have a `node`. A gateway adds the `shard`. The reason
+    `unchecked` means that a node or its history has not answered. Later releases may add reasons.
+    """
+
+    reason: Literal[MarketReason, ClusterReason]
+    detail: str
+    symbol: Symbol | UnsetType = UNSET
+    node: str | UnsetType = UNSET
+    shard: str | UnsetType = UNSET
 
 
 class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):

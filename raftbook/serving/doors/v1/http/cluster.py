@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import asdict
 from starlette.requests import Request
@@ -68,35 +68,7 @@ class ClusterHandlers(Handlers):
         last ones known, and its `role` is null. Each `digest` is null unless the key is for all accounts.
         """
         log_index = await settle_read(self._desk, query)
-        peers, sees_all = self._service.cluster(), caller_of(request.scope).sees_all
-        committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
-        nodes = [
-            {
-                **peer._asdict(),
-                **({} if peer.reachable else {"role": None}),
-                **({} if sees_all else {"digest": None}),
-                "lag": None if peer.applied_index is None else max(0, committed - peer.applied_index),
-            }
-            for peer in peers
-        ]
-        count, connected, with_lost_reports = session_counts(self._reads.state)
-        sessions = {"count": count, "connected": connected, "with_lost_reports": with_lost_reports}
-        limits = venue_limits_of(self._reads.state)
-        document = {
-            "name": self._service.config.cluster.name,
-            "id": self._service.cluster_id,
-            "leader": self._service.status().leader,
-            "quorum": self._service.reaches_majority,
-            "feature_level": feature_level_of(self._reads.state),
-            "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
-            "voters": self._service.voters,
-            **({"next_vote": self._service.next_vote} if self._service.next_vote else {}),
-            **self._conflicts(),
-            **({"fix_sessions": sessions} if count or self._service.config.fix.enabled else {}),
-            **({} if sees_all else {"digests_hidden": True}),
-            "nodes": nodes,
-        }
-        return HttpAnswer(document, log_index)
+        return HttpAnswer(cluster_document(self._service, sees_all=caller_of(request.scope).sees_all), log_index)
 
     @Endpoint("GET", "/v1/cluster/configured-limits", (list[answers.ConfiguredLimits],), _TAG, role=Role.ADMIN)
     async def configured_limits(self, _: Request, __: Query) -> HttpAnswer:
@@ -123,7 +95,7 @@ class ClusterHandlers(Handlers):
         log_index = await settle_read(self._desk, query)
         state = self._service.state
         document = self._service.status()._asdict()
-        document |= {"cluster_id": self._service.cluster_id, **self._conflicts()}
+        document |= {"cluster_id": self._service.cluster_id, **_conflicts(self._service)}
         if not caller.sees_all:
             document["digest"] = None
         if digest_at is not None:
@@ -132,10 +104,6 @@ class ClusterHandlers(Handlers):
             index, digest = await self._service.state_digest()
             document["state_digest"] = {"index": index, "digest": digest}
         return HttpAnswer(document, log_index)
-
-    def _conflicts(self) -> dict[str, object]:
-        service = self._service
-        return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
 
     @Endpoint("GET", "/v1/key", (documents.ApiKey,), "API keys", problems=(problem_codes.NO_KEYS,))
     async def own_key(self, request: Request, _: Query) -> HttpAnswer:
@@ -247,3 +215,39 @@ class ClusterHandlers(Handlers):
         except CertificateError as error:
             raise ProblemError(400, "certificate_invalid", str(error)) from error
         return HttpAnswer({"certificate": certificate}, log_index)
+
+
+def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
+    """The answer to GET /v1/cluster."""
+    peers = service.cluster()
+    committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
+    nodes = [
+        {
+            **peer._asdict(),
+            **({} if peer.reachable else {"role": None}),
+            **({} if sees_all else {"digest": None}),
+            "lag": None if peer.applied_index is None else max(0, committed - peer.applied_index),
+        }
+        for peer in peers
+    ]
+    count, connected, with_lost_reports = session_counts(service.state)
+    sessions = {"count": count, "connected": connected, "with_lost_reports": with_lost_reports}
+    limits = venue_limits_of(service.state)
+    return {
+        "name": service.config.cluster.name,
+        "id": service.cluster_id,
+        "leader": service.status().leader,
+        "quorum": service.reaches_majority,
+        "feature_level": feature_level_of(service.state),
+        "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
+        "voters": service.voters,
+        **({"next_vote": service.next_vote} if service.next_vote else {}),
+        **_conflicts(service),
+        **({"fix_sessions": sessions} if count or service.config.fix.enabled else {}),
+        **({} if sees_all else {"digests_hidden": True}),
+        "nodes": nodes,
+    }
+
+
+def _conflicts(service: Node) -> dict[str, object]:
+    return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}

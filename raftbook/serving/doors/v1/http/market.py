@@ -31,6 +31,7 @@ from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
+from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import Need, Tickers
 from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, Reading, read_endpoint
@@ -137,20 +138,9 @@ class MarketHandlers(Handlers):
 
     @read_endpoint("/v1/attention", list[Need], tag=_TAG)
     async def list_needs(self, _: Request, query: Query) -> Reading:
-        """What waits for an operator: halts, endless volatility auctions, contracts to settle, and old schedules."""
+        """The instruments that wait for an operator. `/v1/needs` lists them too, with all that the nodes need."""
         await settle_read(self._desk, query)
-
-        async def read() -> HttpAnswer:
-            state, now = self._reads.state, self._reads.log_time_now
-            listed, log_index = listings_of(state, now, wants_all=False), state.index
-            needs: list[dict[str, str]] = []
-            for count, write in enumerate(listed, 1):
-                needs += needs_of(write(), now)
-                if count % _SLICE_LISTINGS == 0:
-                    await self._desk.slices.turn()
-            return HttpAnswer(Items(needs, lambda need: need), log_index)
-
-        return Reading(len(instruments_of(self._reads.state)), read)
+        return with_needs_of_markets(self._desk, [])
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
@@ -237,3 +227,18 @@ def _ticker(state: State, instrument: Instrument, days: Days) -> Json:
                 "notional": decimal_text(candle.notional + instrument.floor * candle.volume, prices + quantities),
             }
     return json
+
+
+def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Reading:
+    """The list of the needs in `first`, followed by those of all instruments."""
+
+    async def read() -> HttpAnswer:
+        state, now, needs = desk.reads.state, desk.reads.log_time_now, [*first]
+        listed, log_index = listings_of(state, now, wants_all=False), state.index
+        for count, write in enumerate(listed, 1):
+            needs += needs_of(write(), now)
+            if count % _SLICE_LISTINGS == 0:
+                await desk.slices.turn()
+        return HttpAnswer(Items(needs, lambda need: need), log_index)
+
+    return Reading(len(instruments_of(desk.reads.state)), read)

@@ -42,6 +42,7 @@ from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.serving.doors.v1.signed.tape import TapeHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.doors.v1.venue.needs import NeedHandlers
 from raftbook.serving.instance.desk import InstanceDesk
 from raftbook.serving.server.formats.problems import malformed
 
@@ -58,6 +59,7 @@ _OF_NODES: Final = (
     HoldingHandlers,
     HistoryHandlers,
     ClusterHandlers,
+    NeedHandlers,
     FixSessionHandlers,
     GroupHandlers,
     VoterHandlers,

@@ -27,6 +27,7 @@ from raftbook.errors import (
     WrongSymbolError,
 )
 from raftbook.formats.json import Json, fields_from_json, value_of_field
+from raftbook.queries.attention import need
 from raftbook.serving.doors.v1.http.accounts import AccountHandlers
 from raftbook.serving.doors.v1.http.cluster import ClusterHandlers
 from raftbook.serving.doors.v1.http.commands import COMMAND_ENDPOINTS
@@ -48,6 +49,7 @@ from raftbook.serving.doors.v1.reading.body import read_array, read_fields
 from raftbook.serving.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
+from raftbook.serving.doors.v1.venue.needs import NeedHandlers
 from raftbook.serving.doors.v1.venue.pages import joined_pages
 from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
 from raftbook.serving.sharding.shard_map import NAMING_AN_ORDER, OF_EVERY_SHARD, OF_ONE_CLUSTER, OrderName, qualified
@@ -112,6 +114,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._value, (_SHARD._replace(required=True),), (AccountHandlers.get_value,)),
             (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
             (self._page, (), (HoldingHandlers.list_usage,)),
+            (self._needs, (), (NeedHandlers.list_all_needs,)),
             (self._tickers, (), (market.tickers,)),
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
             (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
@@ -230,6 +233,19 @@ class ShardHandlers(ForwardingHandlers):
         """A shard may not know the asset that is asked for, so each lists all."""
         found, headers = await self._of_all(request, query, asset=None)
         return HttpAnswer(self._own(found, query.values.get("asset")), None, headers=headers)
+
+    async def _needs(self, request: Request, query: Query) -> HttpAnswer:
+        """A shard that does not answer needs the operator too."""
+        _check_of_all(query)
+
+        async def of_shard(shard: str) -> Any:
+            try:
+                return (await self._read(shard, request, query)).document
+            except ProblemError as error:
+                return [need("unchecked", str(error))]
+
+        found = await asyncio.gather(*map(of_shard, self._map.names))
+        return HttpAnswer(self._own(dict(zip(self._map.names, found, strict=True))), None)
 
     async def _page(self, request: Request, query: Query) -> HttpAnswer:
         """A cursor is a name, so it means the same in every shard."""

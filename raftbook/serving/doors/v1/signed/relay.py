@@ -18,7 +18,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.callers import caller_of, keep_caller
 from raftbook.serving.doors.v1.http.endpoint import EndpointRoute, Handler, handlers_of
-from raftbook.serving.doors.v1.reading.query import Query, by_name
+from raftbook.serving.doors.v1.reading.query import READ_PARAMETERS, Query, by_name
 from raftbook.serving.doors.v1.signed.notes import VOTER, SigningHandlers
 from raftbook.serving.server.formats.problems import (
     LOG_INDEX_HEADER,
@@ -45,6 +45,10 @@ class Relay:
             for one, handler in every
         ]
         service.peer_signatures.answer = self._answer_peer
+
+    def offer(self, path: str, handler: Handler) -> None:
+        """Lets other nodes ask `handler` for a client with any key. It has no route, and returns a Response."""
+        self._signing[path] = by_name(*READ_PARAMETERS), handler
 
     async def _by_voter(self, path: str, handler: Handler, request: Request, query: Query) -> Response:
         if query["voter"] in (None, self._service.node_id):

@@ -120,7 +120,9 @@ type Attribute = string | number | bigint | boolean | null | undefined;
 type NoticeKind = "good" | "bad" | "wait" | "plain";
 type Tell = (kind: NoticeKind, title: string, text: string) => void;
 /** The operator's page shows the panels after the first `refresh()`, and repeats that every few seconds. */
-type View = { panels: HTMLElement[]; refresh: () => unknown };
+type View = { panels: HTMLElement[]; refresh: () => unknown; showHealth?: (health: Health | null) => void };
+/** What a node has just said of the cluster. A view gets null if no node has told it. */
+type Health = { cluster: V1.Cluster; needs: V1.OperatorNeed[] };
 type Column<Item> = { title: string; isNumber?: boolean; cell: (item: Item) => Child };
 /** The functions of buttons, by their texts. */
 type Actions = Record<string, () => unknown>;

@@ -52,6 +52,7 @@ NEEDED = {
     "GET /v1/accounts/{account}": Role.READ,
     "GET /v1/accounts/{account}/value": Role.READ,
     "GET /v1/attention": Role.READ,
+    "GET /v1/needs": Role.READ,
     "GET /v1/assets": Role.READ,
     "GET /v1/balances": Role.READ,
     "GET /v1/book/{symbol}": Role.READ,

@@ -1,4 +1,4 @@
-// The operator's first view: what needs a hand, and all instruments.
+// The operator's first view: what needs a hand, the nodes, and all instruments.
 
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
 import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
@@ -7,7 +7,7 @@ import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { grouped, showCountdown, showTime } from "../basics/format.js";
-import { sentence, stepInWords } from "../basics/reasons.js";
+import { stepInWords } from "../basics/reasons.js";
 
 /** @typedef {V1.Instrument & Partial<V1.Ticker>} Listing */
 /** @typedef {Record<string, (venue: Venue, listing: Listing) => unknown>} ListingActions */
@@ -21,8 +21,8 @@ const toSettle = (_, { symbol }) => location.assign(`#settle/${symbol}`);
 const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
 
 /**
- * The words and the buttons for each `reason` of GET /v1/attention.
- * @type {Record<V1.Need["reason"], {text: (listing: Listing) => string, actions: ListingActions}>}
+ * The words and the buttons for the needs of an instrument. Other needs are shown in the node's words.
+ * @type {Partial<Record<V1.OperatorNeed["reason"], {text: (listing: Listing) => string, actions: ListingActions}>>}
  */
 const NEEDS = {
   halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
@@ -39,15 +39,26 @@ export function instrumentsView(venue) {
   const indications = new Map();
   /** @param {ListingActions} actions @param {Listing} listing */
   const bound = (actions, listing) => Object.fromEntries(Object.entries(actions).map(([text, act]) => [text, () => act(venue, listing)]));
-  /** @type {Table<V1.Need & {listing: Listing}>} */
+  /** @type {Table<V1.OperatorNeed & {listing?: Listing}>} */
   const needs = new Table({
     columns: [
-      { title: "Instrument", cell: ({ listing }) => named(listing) },
-      { title: "Why", cell: ({ listing, reason, detail }) => NEEDS[reason]?.text(listing) ?? sentence(detail) },
+      { title: "Where", cell: ({ listing, symbol, node }) => (listing ? named(listing) : element("b", {}, symbol ?? node ?? "Cluster")) },
+      { title: "Why", cell: ({ listing, reason, detail }) => (listing && NEEDS[reason]?.text(listing)) ?? withCommands(detail) },
     ],
-    key: ({ symbol, reason }) => `${symbol} ${reason}`,
-    actions: ({ listing, reason }) => bound(NEEDS[reason]?.actions ?? {}, listing),
+    key: ({ symbol, reason, detail }) => (symbol === undefined ? detail : `${symbol} ${reason}`),
+    actions: ({ listing, reason }) => (listing ? bound(NEEDS[reason]?.actions ?? {}, listing) : {}),
     empty: "Nothing needs a hand.",
+  });
+  /** @type {Table<V1.Cluster["nodes"][number]>} */
+  const nodes = new Table({
+    columns: [
+      { title: "Node", cell: ({ id, api_address: address }) => element("b", { title: address }, id) },
+      { title: "Role", cell: ({ reachable, role }) => element("span", { class: `role ${reachable ? role : "down"}` }, reachable ? (role ?? "connected") : "unreachable") },
+      { title: "Lag", isNumber: true, cell: ({ reachable, lag }) => (reachable && lag !== null ? grouped(lag) : "–") },
+      { title: "Release", cell: ({ release }) => release ?? "–" },
+    ],
+    key: ({ id }) => id,
+    empty: "",
   });
   /** @type {Table<Listing>} */
   const table = new Table({
@@ -87,12 +98,15 @@ export function instrumentsView(venue) {
     listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
     await loadIndications();
     table.show(found());
-    const waiting = (await venue.read("/v1/attention")).flatMap((need) => {
-      const listing = listings.find(({ symbol }) => symbol === need.symbol);
-      return listing === undefined ? [] : [{ ...need, listing }]; // The next refresh lists a new instrument.
-    });
-    needs.show(waiting);
-    needs.node.parentElement?.classList.toggle("urgent", waiting.length > 0);
+  }
+
+  /** @param {Health | null} health */
+  function showHealth(health) {
+    const unknown = "Unknown, since no node has answered.";
+    const bySymbol = new Map(listings.map((listing) => [listing.symbol, listing]));
+    needs.show((health?.needs ?? []).map((need) => ({ ...need, listing: bySymbol.get(need.symbol ?? "") })), health === null ? unknown : undefined);
+    nodes.show(health?.cluster.nodes ?? [], unknown);
+    needs.node.parentElement?.classList.toggle("urgent", health?.needs.length !== 0);
   }
 
   const tools = [
@@ -101,7 +115,19 @@ export function instrumentsView(venue) {
     button("Halt all", () => haltAll(venue)),
     button("Add instrument", () => addInstrument(venue), "primary"),
   ];
-  return { panels: [panel("Needs a hand", [], needs.node), panel("Instruments", tools, table.node)], refresh };
+  needs.node.classList.add("needs");
+  needs.show([], "Checking …");
+  nodes.show([], "Checking …");
+  const panels = [panel("Needs a hand", [], needs.node), panel("Instruments", tools, table.node), panel("Nodes", [], nodes.node)];
+  return { panels: [element("div", { class: "overview" }, ...panels)], refresh, showHealth };
+}
+
+/**
+ * A sentence of the node, with its commands as code.
+ * @param {string} detail
+ */
+function withCommands(detail) {
+  return element("span", {}, ...`${detail}.`.split("`").map((part, index) => (index % 2 === 1 ? element("code", {}, part) : part)));
 }
 
 /** @param {Listing} listing @returns {ListingActions} */

@@ -3,6 +3,7 @@
 import { accountsView } from "./accounts_view.js";
 import { instrumentsView } from "./instruments_view.js";
 import { moneyView } from "./money_view.js";
+import { counted } from "./parts.js";
 import { scheduleView } from "./schedule_view.js";
 import { settleView } from "./settle_view.js";
 import { Venue } from "./venue.js";
@@ -29,6 +30,8 @@ const VIEWS = [
   { name: "money", title: "Money", make: moneyView },
 ];
 const INTERVAL_MS = 2_000;
+/** A node waits a second longer for its peers, and the page gives up after three. */
+const NEEDS_WAIT_S = 1;
 const KEY = { role: "admin", advice: "If this exchange requires a key, paste an admin key here. Its secret never leaves your browser." };
 
 const nodes = new NodeList(location.origin);
@@ -76,15 +79,22 @@ async function load() {
   access = "granted";
   await loaded.refresh();
   if (loaded === view) byId("view").hidden = false;
-  showConnection("live", nameOf(node), cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.");
+  // The list comes last, since a node that hangs delays it. Halt and Resume must not wait for that.
+  const { document: needs } = await api.getFrom(node, `/v1/needs?wait_s=${NEEDS_WAIT_S}`);
+  loaded.showHealth?.({ cluster, needs });
+  const isStopped = needs.some(({ reason }) => reason === "no_quorum" || reason === "no_leader");
+  const problem = cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.";
+  if (needs.length === 0) showConnection("live", nameOf(node), problem);
+  else showConnection(isStopped ? "unreachable" : "needy", `${nameOf(node)} · ${counted(needs.length, "need")}`, problem);
 }
 
 /** @param {unknown} error */
 function showProblem(error) {
+  view?.showHealth?.(null);
   if (!(error instanceof Refused)) {
     showConnection("unreachable", "No answer", `These figures may be out of date: ${messageOf(error)}. Trying again …`);
   } else if (error.status !== 401 && error.status !== 403) {
-    showConnection("live", nameOf(nodes.current), `This view could not be loaded. ${sentence(error.message)}`);
+    showConnection("needy", nameOf(nodes.current), `This view could not be loaded. ${sentence(error.message)}`);
   } else if (error.key === credentials.key) {
     const reason = error.key === null || error.status === 403 ? "This page needs an admin key." : keyProblem(error.code, error.key);
     access = "refused";

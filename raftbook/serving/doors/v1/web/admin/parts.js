@@ -97,13 +97,13 @@ export class Table {
     this.#terms = { columns, key, actions, empty };
     const titles = columns.map(({ title, isNumber }) => element("th", { scope: "col", class: isNumber && "number" }, title));
     if (actions !== null) titles.push(element("th", { scope: "col" }, element("span", { class: "hidden" }, "Actions")));
-    const table = element("table", {}, element("thead", {}, element("tr", {}, ...titles)), this.#body);
+    const table = element("table", { class: actions !== null && "with-deeds" }, element("thead", {}, element("tr", {}, ...titles)), this.#body);
     this.node = element("div", { class: "table-body" }, table, this.#note);
   }
 
   /** @param {Item[]} items */
-  show(items) {
-    const { key, empty } = this.#terms;
+  show(items, empty = this.#terms.empty) {
+    const { key } = this.#terms;
     const rows = new Map(items.slice(0, MOST_ROWS).map((item) => [key(item), this.#rowOf(item)]));
     for (const [name, row] of this.#rows) if (!rows.has(name)) row.remove();
     this.#rows = rows;
@@ -118,13 +118,14 @@ export class Table {
   #rowOf(item) {
     const { columns, key, actions } = this.#terms;
     const row = this.#rows.get(key(item)) ?? Object.assign(element("tr", { "data-key": key(item) }), { actions: /** @type {Actions} */ ({}) });
-    const cells = columns.map(({ cell, isNumber }) => element("td", { class: isNumber && "number" }, cell(item)));
+    const cells = columns.map(({ title, cell, isNumber }) => element("td", { class: isNumber && "number", "data-label": title }, cell(item)));
     if (actions !== null) {
       row.actions = actions(item); // A button that stays acts on the latest item.
       const buttons = Object.keys(row.actions).map((text) => button(text, () => row.actions[text](), "quiet"));
       cells.push(element("td", { class: "deeds" }, ...buttons));
     }
     cells.forEach((cell, index) => {
+      cell.classList.toggle("blank", ["", "–"].includes(cell.textContent));
       const shown = row.children[index];
       if (shown === undefined) row.append(cell);
       else if (shown.textContent !== cell.textContent) shown.replaceWith(cell);

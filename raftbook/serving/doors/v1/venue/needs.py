@@ -1,0 +1,100 @@
+"""The one list of all that needs an operator. The node gathers the facts here, and queries/attention.py decides."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftbook.cluster.replication.network.messages import SigningQuestion
+from raftbook.errors import BusyError, NoQuorumError, NotReadyError
+from raftbook.queries.attention import Condition, cluster_needs, need, node_needs
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.questions import FindExtent
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http.answers import OperatorNeed
+from raftbook.serving.doors.v1.http.cluster import cluster_document
+from raftbook.serving.doors.v1.http.endpoint import Handlers, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.market import with_needs_of_markets
+from raftbook.serving.doors.v1.reading.query import Query, settle_read
+from raftbook.serving.server.formats.media_types import JSON
+
+CONDITION_PATH: Final = "/condition"
+"""Only peers ask for it, through signed/relay.py. The answer is a Condition as a JSON object."""
+
+_LATER_S: Final = 1.0
+"""How much longer than the request's `wait_s` a node waits for a peer."""
+
+
+class NeedHandlers(Handlers):
+    def __init__(self, desk: NodeDesk, service: Node) -> None:
+        super().__init__(desk)
+        self._service = service
+
+    @read_endpoint("/v1/needs", list[OperatorNeed], tag="Cluster")
+    async def list_all_needs(self, request: Request, query: Query) -> Reading:
+        """All that needs an operator: in the cluster, at each node, and in the markets. It is empty if all is well.
+
+        A node answers without a majority too. It asks the other nodes about their disks, certificates and histories.
+        A node that has not answered a second after `wait_s` is listed as `unchecked`.
+        """
+        await settle_read(self._desk, query)
+        caller, cluster = caller_of(request.scope), cluster_document(self._service, sees_all=False)
+        reachable = [node["id"] for node in cluster["nodes"] if node["reachable"]]
+        found = await asyncio.gather(*(self._needs_at(one, cluster, caller, query["wait_s"]) for one in reachable))
+        caller.check_current()  # The key may have been revoked meanwhile.
+        return with_needs_of_markets(self._desk, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
+
+    async def tell_condition(self, _: Request, query: Query) -> Response:
+        return Response(msgspec.json.encode((await self._condition(query["wait_s"]))._asdict()), media_type=JSON)
+
+    async def _needs_at(
+        self, node_id: str, cluster: Mapping[str, Any], caller: Caller, wait_s: float
+    ) -> list[dict[str, str]]:
+        is_own = node_id == self._service.node_id
+        condition = await (self._condition(wait_s) if is_own else self._ask(node_id, caller, wait_s))
+        if condition is None:
+            detail = (
+                f"{node_id} has not told about its disk, certificates and history; unless it runs an older release, "
+                "ask again, and read its log"
+            )
+            return [need("unchecked", detail, node_id)]
+        return list(node_needs(condition, cluster, self._reads.log_time_now))
+
+    async def _ask(self, peer: str, caller: Caller, wait_s: float) -> Condition | None:
+        """None if the peer does not answer, or refuses."""
+        key_id = caller.record.key_id if caller.record else ""
+        question = SigningQuestion(CONDITION_PATH, f"wait_s={wait_s:.3f}", caller.address[:64], key_id)
+        try:
+            answer = await self._service.peer_signatures.ask(peer, question, timeout_s=wait_s + _LATER_S)
+            told = msgspec.json.decode(answer.body, type=dict[str, Any])  # A later release may add fields.
+            return msgspec.convert([told.get(name) for name in Condition._fields], Condition)
+        except (NoQuorumError, BusyError, msgspec.DecodeError):
+            return None
+
+    async def _condition(self, wait_s: float) -> Condition:
+        service, gaps = self._service, None
+        if service.status().history_fault is None:
+            with suppress(NotReadyError):  # The gaps are then unknown, and the list says so.
+                extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
+                gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]  # The list names only the first.
+        status, tls = service.status(), service.tls
+        return Condition(
+            node_id=status.node_id,
+            is_ready=status.ready,
+            missing_peers=[peer for peer in service.nodes.peers if peer not in status.connected_peers],
+            free_bytes=None if status.storage_full else status.storage_free_bytes or None,
+            reserve_bytes=service.config.limits.storage_reserve_bytes,
+            certificate_expires_at=None if tls is None else tls.expires_at,
+            ca_expires_at=None if tls is None else tls.ca_expires_at,
+            history_fault=status.history_fault,
+            history_gaps=gaps,
+        )

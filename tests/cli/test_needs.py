@@ -1,0 +1,49 @@
+"""No command says that all is well while something needs an operator."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.client import RaftbookClient
+from raftbook.errors import ProblemError
+from tests.cli.served_node import served_node
+
+pytestmark = pytest.mark.quick
+
+
+def run(url: str, line: str):
+    return CliRunner().invoke(app, line.split(), env={"RAFTBOOK_URL": url})
+
+
+def test_the_check_fails_while_a_market_needs_the_operator():
+    with served_node() as url:
+        well = run(url, "cluster status --check")
+        assert (well.exit_code, well.stderr, json.loads(well.stdout)["needs"]) == (0, "", [])
+        assert "Nothing waits for you." in run(url, "instrument attention -o table").stdout
+        run(url, "instrument halt ACME")
+        halted = run(url, "cluster status --check")
+        assert (halted.exit_code, "ACME: it is halted" in halted.stderr) == (1, True)
+        assert run(url, "cluster status").exit_code == 0
+
+
+def test_attention_warns_of_what_a_node_needs_and_keeps_its_list_of_instruments():
+    with served_node(prepare=lambda node: node.fill_disk(free_bytes=600 << 20)) as url:
+        told = run(url, "instrument attention -o table")
+        assert (told.exit_code, told.stdout) == (0, "The cluster needs you.\n")
+        assert "the disk of n1 has 600 MiB free" in told.stderr
+        assert json.loads(run(url, "instrument attention -o json").stdout) == []
+        assert run(url, "cluster status --check").exit_code == 1
+
+
+def test_a_list_that_cannot_be_read_is_not_taken_for_empty(monkeypatch):
+    async def refuse(*_, **__):
+        raise ProblemError(503, "busy", "the node is busy")
+
+    monkeypatch.setattr(RaftbookClient, "needs", refuse)
+    with served_node() as url:
+        lines = ("cluster status", "cluster status --check", "instrument attention")
+        assert [run(url, line).exit_code for line in lines] == [0, 1, 1]

@@ -1,0 +1,119 @@
+"""GET /v1/needs: any node lists what each node needs, also without a majority."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+from msgspec.structs import replace
+
+from cli.common.diagnosis import needs_at
+from raftbook.client import RaftbookClient
+from raftbook.security.tls import NodeTls
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.vocabulary.types import DAY_NS
+from tests.serving.doors.v1.conftest import open_market
+from tests.support.certificates import files_of, make_certificates
+from tests.support.keyed_venue import ALICE, config_with_keys, venue_of
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.sample_orders import ACME, sell
+from tests.support.server import serve
+
+pytestmark = pytest.mark.quick
+
+THREE = ("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
+
+
+def with_doors(leader: MemoryNode) -> MemoryNode:
+    """A node answers its peers when it has its doors."""
+    for node in leader.cluster_nodes.values():
+        NodeApp(node)
+    return leader
+
+
+@pytest.fixture
+async def service() -> MemoryNode:
+    return with_doors(MemoryNode(make_config(*THREE)))
+
+
+async def needs(http) -> list[tuple[str, str | None]]:
+    return [(need["reason"], need.get("node", need.get("symbol"))) for need in (await http.get("/v1/needs")).json()]
+
+
+async def test_a_dead_node_and_a_lost_majority_come_before_the_markets(service, http):
+    assert await needs(http) == []
+    await http.post("/v1/commands", json=[{"op": "set_status", "symbol": "ACME", "status": "halted"}])
+    service.disconnect("n3")
+    assert await needs(http) == [("unreachable", None), ("halted", "ACME")]
+    service.lose_majority()
+    assert await needs(http) == [("no_quorum", None), ("halted", "ACME")]
+    assert [need["symbol"] for need in (await http.get("/v1/attention")).json()] == ["ACME"]
+
+
+async def test_what_only_another_node_knows_is_listed(service, http):
+    second, third = service.cluster_nodes["n2"], service.cluster_nodes["n3"]
+    second.fill_disk(free_bytes=600 << 20)
+    third.stale_since = 1
+    assert await needs(http) == [("disk_filling", "n2"), ("lagging", "n3")]
+    assert "n2 has 600 MiB free, and the node takes no orders below 256 MiB" in (await http.get("/v1/needs")).text
+
+
+async def test_a_broken_link_between_two_other_nodes_is_listed(service, http):
+    second = service.cluster_nodes["n2"]
+    second._transport.connected = ("n1",)
+    assert await needs(http) == [("not_connected", "n2")]
+
+
+async def test_a_node_that_does_not_tell_is_not_taken_for_well(service, http):
+    service.cluster_nodes["n2"].on_message = lambda _peer, _message: None
+    service.peer_signatures._versions["n3"] = 9  # The protocol of release 0.4.0.
+    assert await needs(http) == [("unchecked", "n2"), ("unchecked", "n3")]
+
+
+async def test_a_certificate_is_listed_in_its_last_thirty_days(service, http, tmp_path):
+    files = files_of(make_certificates(tmp_path, ["n2"]), "n2")
+    tls = service.cluster_nodes["n2"].tls = NodeTls.load(files, "n2", hosts=[], now=datetime.now(UTC))
+
+    async def at(days: int, before: datetime) -> list[str]:
+        service.pass_time(int(before.timestamp()) * 10**9 - days * DAY_NS - service.log_time_now)
+        return [need["detail"].partition(" on ")[0] for need in (await http.get("/v1/needs")).json()]
+
+    assert await at(31, tls.expires_at) == []
+    assert await at(29, tls.expires_at) == ["the certificate of n2 expires"]
+    assert await at(29, tls.ca_expires_at) == ["the certificate of n2 expired", "the CA of n2 expires"]
+
+
+async def test_a_history_with_a_gap_is_listed():
+    node = MemoryNode()
+    async with open_market(node) as http:
+        with node.by_snapshot():
+            await http.post("/v1/orders?wait=pending", json=sell())
+            node.cluster_nodes.run()
+        await http.get("/v1/history?wait_s=30")  # It first asks the other nodes for what it has missed.
+        assert await needs(http) == [("history_gaps", "n1")]
+
+
+async def test_an_upgrade_is_listed_until_it_is_finished():
+    async with open_market(MemoryNode(is_upgraded=False)) as http:
+        assert await needs(http) == [("upgrade_unfinished", None)]
+
+
+async def test_the_other_nodes_answer_for_a_client_with_a_key():
+    venue = await venue_of(replace(config_with_keys(), nodes=make_config(*THREE).nodes))
+    for node_id in ("n2", "n3"):
+        NodeApp(venue.service.cluster_nodes[node_id])
+    async with venue.client(ALICE) as http:
+        assert await needs(http) == []
+
+
+async def test_the_command_line_does_not_take_a_node_without_the_list_for_well():
+    app = NodeApp(MemoryNode())
+
+    async def older_release(scope, receive, send):
+        await app({**scope, "path": scope["path"].replace("/v1/needs", "/v1/none")}, receive, send)
+
+    async with serve(older_release) as url, RaftbookClient(url) as client:
+        await client.add_instrument(ACME)
+        await client.submit({"op": "set_status", "symbol": "ACME", "status": "halted"})
+        found = await needs_at(client, await client.cluster(), {})
+    assert [need["reason"] for need in found] == ["unchecked", "halted"]
