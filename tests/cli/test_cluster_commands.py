@@ -270,7 +270,8 @@ class TestMarket:
 class TestCluster:
     def test_status_names_the_leader_and_every_node(self, at_node):
         status = at_node("n2", "cluster", "status")
-        assert (status.exit_code, status.stderr) == (0, "")
+        of_nodes = [need for need in status.json["needs"] if "symbol" not in need]  # Other tests halt instruments.
+        assert (status.exit_code, of_nodes) == (0, [])
         assert status.json["quorum"] is True
         roles = {node["id"]: node["role"] for node in status.json["nodes"]}
         assert roles.pop(status.json["leader"]) == "leader"
