@@ -157,6 +157,20 @@ async def test_at_the_leader_it_asks_no_other_node_again(venue):
     assert venue.asked("/readyz") == ["n1"]
 
 
+async def test_after_a_move_a_read_with_a_consistency_names_no_log_index(venue):
+    """Nodes refuse `at_least` together with `consistency`."""
+    client = venue.client()
+    await client.submit(new("a1"))
+    leader = venue.depose("n1")
+    await after_a_look(client)
+    venue.requests.clear()
+
+    assert len(await client.orders(account="alice", consistency="linearizable")) == 1
+    await client.orders(account="alice")
+    asked = [(name, "at_least" in query) for name, path, query in venue.requests if path == "/v1/orders"]
+    assert asked == [(leader, False), (leader, True)]
+
+
 async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
     client = venue.client()
     await client.submit(new("a1"))
