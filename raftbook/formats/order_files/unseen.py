@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterator
+from functools import cache
 from io import BytesIO, StringIO
 from itertools import product
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
@@ -37,10 +38,11 @@ _MOST_REPEATS: Final = 1024
 """In .ods, a few bytes can repeat an error a billion times. Later rows and places are not noted."""
 _MOST_CELLS: Final = 100_000_000
 _MOST_COLUMNS: Final = 16_384
-_CELL_WITH_VALUE: Final = re.compile(
-    rb"""<(?:\w+:)?c\s[^<>]*?\br=["']([A-Za-z]+)(\d+)["'][^<>]*>\s*"""
-    rb"(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"  # Its formula.
-    rb"<(?:\w+:)?(?:is\b|v\b[^<>/]*>[^<])"
+_ROW_OR_CELL: Final = re.compile(
+    rb"<(?:\w+:)?(?:(row)|c)(?=[\s/>])"
+    rb"""(?:[^<>]*?\sr\s*=\s*["']([A-Za-z]*)(\d+)["'])?[^<>]*>"""  # Its place, which is optional.
+    rb"(\s*(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"  # Its formula.
+    rb"<(?:\w+:)?(?:is\b|v\b[^<>/]*>[^<]))?"  # Its value.
 )
 
 
@@ -134,12 +136,18 @@ def refuse_vast_sheets(package: Package) -> None:
 
 
 def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
-    """How many rows and columns it has, up to its last values."""
-    rows, columns = 0, set()
-    for cell in _CELL_WITH_VALUE.finditer(sheet):
-        rows = max(rows, int(cell[2]))
-        columns.add(cell[1])
-    return rows, max([place_of(letters.decode()) + 1 for letters in columns], default=0)
+    """How many rows and columns it has, up to its last values. A row or cell that names no place follows the last."""
+    rows = columns = row = column = 0
+    column_of = cache(lambda letters: place_of(letters.decode()) + 1)
+    for found in _ROW_OR_CELL.finditer(sheet):
+        is_row, letters, digits, value = found.groups()
+        if is_row:
+            row, column = int(digits or row + 1), 0
+            continue
+        column = column_of(letters) if letters else column + 1
+        if value:
+            rows, columns = max(rows, int(digits or row)), max(columns, column)
+    return rows, columns
 
 
 def _part_name(path: str, folder: str = "") -> str:

@@ -54,6 +54,18 @@ def test_a_value_in_the_last_cell_of_a_sheet_is_refused_and_does_not_abort_the_p
         read(workbook({"Orders": [NAMES, ORDER], "Other": [["a note"], [cell]]}))
 
 
+@pytest.mark.parametrize(
+    ("far", "span"),
+    [
+        ([[b"<c/>" * 10_000, 1], *[[]] * 9_999, [1]], "A1:NTQ10001"),
+        ([[b'<c r="XFC1"/>', 1], [b'</row><row r="1048575">'], ["x"]], "A1:XFD1048576"),
+    ],
+)
+def test_a_far_value_is_refused_although_its_cell_names_no_place(far, span):
+    with pytest.raises(InvalidCommandError, match=f"the values of a sheet span {span},"):
+        read(workbook({"Orders": [NAMES, ORDER], "Other": far}))
+
+
 def test_a_far_value_is_refused_in_a_binary_workbook():
     with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:NTP10002"):
         read(binary_workbook([NAMES, [""] * 10_000, *[[]] * 9_999, ORDER], (0, 0, 0, 0)))
