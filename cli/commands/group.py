@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 import typer
@@ -21,9 +22,9 @@ from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemErr
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import ApiKey
+    from raftbook.client.documents import ApiKey, Ranking
     from raftbook.serving.group.keys import PersonalKey
-    from raftbook.serving.group.roster import Roster, RosterDeposit
+    from raftbook.serving.group.roster import Person, Roster, RosterDeposit
 
 app = typer.Typer()
 
@@ -31,6 +32,7 @@ _COMMANDS_AT_ONCE: Final = 200
 _AGAIN: Final = "run the same command again: it adds only what is missing"
 _FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range")
 """These refusals use up the reference of a deposit, and every import has the same reference."""
+_SHEET: Final = "The sheet of a workbook, if several have people."
 _NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 
@@ -44,6 +46,7 @@ def _profit(row: Json) -> Cell:
 STANDINGS: Final = (
     Column("rank", "rank", right=True),
     Column("account", "account"),
+    Column("name", "name", wrapped=True, rare=True),
     Column("value", "value", right=True),
     Column("profit", _profit, right=True),
     Column("without", "without", rare=True),
@@ -57,6 +60,10 @@ def ranking(
     asset: str | None = options.text(
         "--in", "ASSET", "The asset of all figures, such as USD. The default is the quote asset of all markets."
     ),
+    roster: str | None = options.text(
+        "--roster", "FILE", "Adds the names of this roster, on this machine. Pseudonyms need the key of the import."
+    ),
+    sheet: str | None = options.text("--sheet", "NAME", _SHEET),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
@@ -65,16 +72,60 @@ def ranking(
 
     It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`.
     """
-    found = talk(access, lambda client: client.ranking(asset, **read._asdict()))
+    if roster is None and sheet is not None:
+        raise WrongUsageError("--sheet names a sheet of the roster; add --roster FILE")
+    data = None if roster is None else _content(roster)
+
+    async def run(client: RaftbookClient) -> tuple[Ranking, dict[str, Person]]:
+        found = await client.ranking(asset, **read._asdict())
+        try:
+            return found, {} if data is None else await _people(client, data, sheet, _admin_secret(access))
+        except InvalidCommandError as error:
+            raise WrongUsageError(f"{roster} cannot be read as a roster:\n{error}") from error
+
+    ranked, people = talk(access, run)
+    found: dict[str, Any] = dict(ranked)
+    columns: Sequence[str] = RANKING_COLUMNS
+    if roster is not None:
+        columns = (*columns, "name", "detail")
+        for row in found["accounts"]:
+            person = people.get(row["account"])
+            row |= {"name": person and person.name, "detail": person and person.detail}
+        if not any(row["name"] for row in found["accounts"]):
+            tell(f"nobody of {roster} is in the ranking; for pseudonyms, use the admin key that imported it")
     rows = (
         {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
     )
     title = f"Ranking by {found['ranked_by']}, in {found['asset']}"
-    print_result(
-        found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(RANKING_COLUMNS, rows)
-    )
+    print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(columns, rows))
     for warning in found["warnings"]:
         tell(warning)
+
+
+def _content(file: str) -> bytes:
+    try:
+        return Path(file).read_bytes()
+    except OSError as error:
+        raise WrongUsageError(f"cannot read {file}: {error.strerror}") from error
+
+
+def _admin_secret(access: Access) -> bytes | None:
+    """None without an admin key."""
+    from raftbook.security.signing import parse_key
+    from raftbook.vocabulary.types import Role
+
+    key = None if access.api_key is None else parse_key(access.api_key)
+    return key.secret if key is not None and key.role is Role.ADMIN else None
+
+
+async def _people(client: RaftbookClient, data: bytes, sheet: str | None, secret: bytes | None) -> dict[str, Person]:
+    """The people of a roster by their accounts, with and without pseudonyms."""
+    from raftbook.serving.group.pseudonyms import pseudonym_of
+    from raftbook.serving.group.roster import read_roster
+
+    assets = {one["asset"]: one["decimals"] for one in await client.assets()}
+    named = {person.account: person for person in read_roster(data, assets, [], sheet).people}
+    return named if secret is None else named | {pseudonym_of(secret, account): one for account, one in named.items()}
 
 
 def _deposits(row: Json) -> str:
@@ -101,7 +152,10 @@ def import_(
     page_url: str | None = options.text(
         "--page-url", "URL", "The address at which people reach the trading page. The default is that of the node."
     ),
-    sheet: str | None = options.text("--sheet", "NAME", "The sheet of a workbook, if several have people."),
+    sheet: str | None = options.text("--sheet", "NAME", _SHEET),
+    pseudonyms: bool = options.flag(
+        "--pseudonyms", "Give accounts such as trader-3f9a1c22b0, so that no name reaches the exchange."
+    ),
     dry_run: bool = options.flag("--dry-run", "Check the roster and show what would be done. Change nothing."),
     access: Access,
     output: options.Output = None,
@@ -112,13 +166,12 @@ def import_(
     """
     import msgspec
 
-    from raftbook.cluster.config.cluster import is_loopback
     from raftbook.serving.group.cards import link_of, sheet_of
+    from raftbook.serving.group.roster import read_roster
 
-    try:
-        data = Path(file).read_bytes()
-    except OSError as error:
-        raise WrongUsageError(f"cannot read {file}: {error.strerror}") from error
+    data = _content(file)
+    if pseudonyms and _admin_secret(access) is None:
+        raise WrongUsageError(f"--pseudonyms derives the accounts from your key; {_NEEDS_ADMIN}")
     if page_url is not None:
         _check_page_url(page_url)
     path = Path(cards) if cards else Path(file).with_name(f"{Path(file).stem}-cards.html")
@@ -127,7 +180,9 @@ def import_(
         try:
             # Only a cluster without keys allows an import without an admin key.
             listed = [] if access.api_key is None else await client.keys(consistency="linearizable")
-            roster = await _read(client, data, deposits or [], sheet, listed)
+            assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
+            roster = _read(partial(read_roster, data, assets, deposits or [], sheet), listed, access, hides=pseudonyms)
+            await _check(client, roster, listed)
         except InvalidCommandError as error:
             raise WrongUsageError(f"{file} was not imported, and nothing has changed:\n{error}") from error
         except ProblemError as error:
@@ -139,7 +194,9 @@ def import_(
         keys = _keys(roster, access.api_key, listed)
         if keys:
             _check_page_url(page_url or client.url)
-        repeated = 0 if dry_run else await _send(client, roster, keys)
+        # The order of a roster is often that of the names, and the log would show it.
+        people = sorted(roster.people, key=lambda person: person.account) if pseudonyms else roster.people
+        repeated = 0 if dry_run else await _send(client, people, keys)
         return roster, keys, page_url or client.url, repeated
 
     with _private_file(path) as draft:  # A dry run too finds out whether it can write the sheet.
@@ -165,6 +222,12 @@ def import_(
     print_result(result, output, lambda _: FittingTable(None, PEOPLE, rows))
     if wants_table(output):
         _print_summary(result, repeated)
+    _tell_of_cards(foreign, keys, url)
+
+
+def _tell_of_cards(foreign: dict[str, str], keys: dict[str, PersonalKey], url: str) -> None:
+    from raftbook.cluster.config.cluster import is_loopback
+
     for account, key_id in foreign.items():
         tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")
     if not keys:
@@ -224,14 +287,58 @@ def _private_file(path: Path) -> Iterator[Path]:
         Path(name).unlink(missing_ok=True)
 
 
-async def _read(
-    client: RaftbookClient, data: bytes, for_all: list[str], sheet: str | None, listed: Sequence[ApiKey]
-) -> Roster:
-    from raftbook.serving.group.owners import KnownKey, Owners
-    from raftbook.serving.group.roster import check_owners, mark_done, read_roster
+def _read(read: Callable[..., Roster], listed: Sequence[ApiKey], access: Access, *, hides: bool) -> Roster:
+    """If it `hides` the names, the accounts are pseudonyms."""
+    named, secret = read(), _admin_secret(access)
+    if not hides:
+        if secret is not None:
+            _keep_pseudonyms(named, listed, secret)
+        return named
+    assert secret is not None
+    roster = read(secret=secret)
+    roster.notes += _second_accounts(named, listed, access.api_key)
+    return roster
 
-    assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
-    roster = read_roster(data, assets, for_all, sheet)
+
+def _keep_pseudonyms(named: Roster, listed: Sequence[ApiKey], secret: bytes) -> None:
+    """Raises InvalidCommandError if somebody has a pseudonym. One forgotten option would put names into the log."""
+    from raftbook.formats.order_files.rows import lines_named
+    from raftbook.serving.group.pseudonyms import pseudonym_of
+
+    accounts = {account for key in listed for account in key["accounts"]}
+    if lines := [person.line for person in named.people if pseudonym_of(secret, person.account) in accounts]:
+        raise InvalidCommandError(f"{lines_named(lines)}: an earlier import gave a pseudonym; add --pseudonyms")
+
+
+def _second_accounts(named: Roster, listed: Sequence[ApiKey], api_key: str | None) -> list[str]:
+    """Warnings about people who may get a pseudonym although they have an account."""
+    from raftbook.formats.order_files.rows import lines_named
+    from raftbook.security.signing import parse_key
+    from raftbook.serving.group.keys import keys_of
+    from raftbook.serving.group.pseudonyms import PSEUDONYM
+
+    assert api_key is not None
+    accounts = {account for key in listed for account in key["accounts"]}
+    given, warnings = set(filter(PSEUDONYM.fullmatch, accounts)), []
+    accounts -= given
+    if lines := [person.line for person in named.people if person.account in accounts]:
+        warnings.append(
+            f"{lines_named(lines)}: warning: the exchange has an account under this name, and keeps it; the pseudonym "
+            "is a second account"
+        )
+    if any(key.state == "foreign" for key in keys_of(given, parse_key(api_key), listed).values()):
+        warnings.append(
+            "warning: another admin key has given pseudonyms here; if they are for the same people, import with that "
+            "key, since yours gives them second accounts"
+        )
+    return warnings
+
+
+async def _check(client: RaftbookClient, roster: Roster, listed: Sequence[ApiKey]) -> None:
+    """Marks the deposits that are done. Raises InvalidCommandError if the roster does not fit the exchange."""
+    from raftbook.serving.group.owners import KnownKey, Owners
+    from raftbook.serving.group.roster import check_owners, mark_done
+
     fee_accounts = [one.get("fee_account") for one in await client.instruments(include_ended=True)]
     keys = (
         KnownKey(one["key_id"], one["name"], one["role"] == "trade", one["accounts"], one.get("revoked_at") is not None)
@@ -245,7 +352,6 @@ async def _read(
         is_complete &= not page.complete_from
     mark_done(roster, earlier, is_complete=is_complete)
     await _check_room(client, roster)
-    return roster
 
 
 def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict[str, PersonalKey]:
@@ -275,12 +381,12 @@ async def _check_room(client: RaftbookClient, roster: Roster) -> None:
             )
 
 
-async def _send(client: RaftbookClient, roster: Roster, keys: dict[str, PersonalKey]) -> int:
+async def _send(client: RaftbookClient, people: Sequence[Person], keys: dict[str, PersonalKey]) -> int:
     """Marks a deposit as done if it is a duplicate, and returns how many were."""
     from raftbook.serving.group.keys import creation_of
 
     work: list[tuple[int, dict[str, object], RosterDeposit | None]] = []
-    for person in roster.people:
+    for person in people:
         if (own := keys.get(person.account)) is not None and own.key is not None and own.state == "new":
             work.append((person.line, creation_of(own.key, person.account, person.key_name), None))
         for one in person.deposits:

@@ -77,7 +77,7 @@ INSTRUMENT_COLUMNS: Final = (
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
     *("fee_asset", "other_account", "client_list_id", "label", "title", "base_asset", "quote_asset", "shard"),
-    "without",
+    *("without", "name"),
 )
 _NUMBER: Final = r"(\d+([., ]\d{3})*([.,]\d*)?|[.,]\d+)(e[+-]?\d+)?"
 _MONTH: Final = (

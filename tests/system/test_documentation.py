@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import itertools
+import re
 import shutil
 
 import pytest
+from anyascii import anyascii
 
+from raftbook.serving.group.owners import key_name
+from raftbook.serving.group.roster import read_roster
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
@@ -48,3 +52,19 @@ def test_pages_do_what_they_say(pages, ready, tmp_path):
             reading.follow_all(alike := list(following))
             if how == "in the background":
                 reading.wait_until(INSTANCE_READY if "instance start" in alike[0].text else ready)
+    if pages == ("docs/group.md",):
+        check_that_the_node_has_no_names(tmp_path / "reader")
+
+
+def check_that_the_node_has_no_names(folder):
+    """Searches all files of the node for the people of the roster, and for the hashes that anybody could make."""
+    (roster,) = folder.rglob("people.csv")
+    stored = b"".join(file.read_bytes() for file in (roster.parent / "data").rglob("*") if file.is_file()).lower()
+    accounts = re.findall(r"<b>(trader-\w+)</b>", roster.with_name("people-cards.html").read_text(encoding="utf-8"))
+    for person, account in zip(read_roster(roster.read_bytes(), {}, []).people, accounts, strict=True):
+        assert f"roster:{account}@".encode() in stored, "the search can read the files"
+        keys = person.key_name, key_name(account, person.name, person.detail, "")
+        marks = [key.partition("@")[2] for key in keys]
+        words = [word for word in (*person.name.split(), *anyascii(person.name).split()) if len(word.encode()) > 4]
+        texts = (person.name, person.detail, person.account, *words, *marks)
+        assert [text for text in texts if text.lower().encode() in stored] == []

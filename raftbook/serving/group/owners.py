@@ -1,7 +1,7 @@
 """Checks that the accounts of a roster are free, or belong to the same people already.
 
-The exchange stores no names. But the name of a roster's key ends with short hashes of the person's name, e-mail
-address and id. They tell the same person in a later roster from another one who asks for the same account.
+The name of a roster's key ends with short hashes of the person's name, e-mail address and id. They tell the same person
+in a later roster from another one who asks for the same account. With pseudonyms, these hashes need a secret.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from anyascii import anyascii
 
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.serving.group.pseudonyms import secret_hash
 from raftbook.vocabulary.types import DEFAULT_FEE_ACCOUNT
 
 _PREFIX: Final = "roster:"
@@ -49,12 +50,16 @@ class KnownKey(NamedTuple):
     is_revoked: bool
 
 
-def key_name(account: str, name: str, email: str, own_id: str) -> str:
+def key_name(account: str, name: str, email: str, own_id: str, secret: bytes | None = None) -> str:
     """The name of a person's key. The order and the accents of their names do not count."""
     words = " ".join(sorted(re.findall(r"\w+", anyascii(name).lower())))
     # Programs that take an id for a number drop its leading zeros, or add decimals.
     texts = (words, email.casefold(), own_id.casefold().lstrip("#0").removesuffix(".0"))
-    marks = (text and sha256(f"{account}\n{text}".encode()).hexdigest()[:_MARK_DIGITS] for text in texts)
+
+    def hashed(text: str) -> str:
+        return sha256(text.encode()).hexdigest() if secret is None else secret_hash(secret, text)
+
+    marks = (text and hashed(f"{account}\n{text}")[:_MARK_DIGITS] for text in texts)
     return f"{_PREFIX}{account}@{'.'.join(marks)}"
 
 

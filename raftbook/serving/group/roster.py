@@ -44,6 +44,7 @@ from raftbook.formats.order_files.rows import (
 from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
 from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, why_no_person
 from raftbook.serving.group.owners import Owners, key_name
+from raftbook.serving.group.pseudonyms import pseudonym_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
 
 REFERENCE_PREFIX: Final = "roster-"
@@ -102,9 +103,17 @@ class Roster(Struct, kw_only=True, forbid_unknown_fields=True):
     notes: list[str]
 
 
-def read_roster(data: bytes, assets: Mapping[str, int], for_all: Sequence[str], sheet: str | None = None) -> Roster:
+def read_roster(
+    data: bytes,
+    assets: Mapping[str, int],
+    for_all: Sequence[str],
+    sheet: str | None = None,
+    *,
+    secret: bytes | None = None,
+) -> Roster:
     """`assets` has the decimals of each. `for_all` are amounts such as 1000USD, for rows without their own.
 
+    With the `secret` of an admin key, the accounts are pseudonyms.
     Raises InvalidCommandError with the faults of all rows.
     """
     notes: list[str] = []
@@ -117,7 +126,7 @@ def read_roster(data: bytes, assets: Mapping[str, int], for_all: Sequence[str], 
         raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out the name of the sheet")
     else:
         found = sheet_of_text(data, _known_names)
-    return Roster(people=_Table(found, assets, _amounts_for_all(for_all, assets), notes).people(), notes=notes)
+    return Roster(people=_Table(found, assets, _amounts_for_all(for_all, assets), notes).people(secret), notes=notes)
 
 
 def check_owners(roster: Roster, owners: Owners) -> None:
@@ -403,13 +412,13 @@ class _Table:
         is_plain = self._delimiter == "," and not any("." in cell or _ends_with_unit(cell) for cell in cells)
         return marks.pop() if len(marks) == 1 else "." if is_plain and not marks else ""
 
-    def people(self) -> list[Person]:
+    def people(self, secret: bytes | None) -> list[Person]:
         people: dict[str, Person] = {}
         lines: dict[str, int] = {}
         faults = []
         for row in self._rows:
             try:
-                person = self._person(row)
+                person = self._person(row, secret)
             except InvalidCommandError as error:
                 faults.append(f"line {row.number}: {error}")
                 continue
@@ -436,7 +445,7 @@ class _Table:
             raise InvalidCommandError("the roster has column names, but no people")
         return list(people.values())
 
-    def _person(self, row: Row) -> Person:
+    def _person(self, row: Row, secret: bytes | None) -> Person:
         if any(more := row.cells[len(self._names) :]):
             if self._fields.keys() != {"name"} or len(self._names) > 1 or re.search("[0-9@]", "".join(more)):
                 raise InvalidCommandError(
@@ -463,7 +472,9 @@ class _Table:
             namesakes = self._namesakes[name.casefold()]
             namesakes.append(person)
             person.account = _account(name, f"{name}\n{len(namesakes)}")
-        person.key_name = key_name(person.account, full_name, cells["email"], _own_id(cells))
+        if secret is not None:
+            person.account = pseudonym_of(secret, person.account)
+        person.key_name = key_name(person.account, full_name, cells["email"], _own_id(cells), secret)
         return person
 
     def _cell(self, row: Row, place: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 
@@ -14,6 +15,7 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import OutcomeUnknownError
 from raftbook.security.signing import format_key, parse_key
+from raftbook.serving.group.owners import key_name
 from tests.cli.test_account import OPERATOR, served
 from tests.support.memory_node import make_config
 from tests.support.server import free_listener, url_of
@@ -127,3 +129,59 @@ def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, m
         "1,late,5.00,0.00,USD,",
         "1,'mar1,5.00,0.00,USD,",
     ]
+
+
+@pytest.mark.system
+def test_with_pseudonyms_the_names_stay_on_this_machine(url, tmp_path):
+    roster, sheet = tmp_path / "people.csv", tmp_path / "people-cards.html"
+    rows = "".join(f"Person {letter},,\n" for letter in "ABCDEFGHIJ")
+    roster.write_text(f"name,email,account\nJosé,jose@example.edu,jose\n=Li,,\n{rows}", encoding="utf-8")
+    operator = format_key(OPERATOR)
+
+    def run(*arguments, key=operator, code=0):
+        result = CliRunner().invoke(app, [*map(str, arguments)], env={"RAFTBOOK_URL": url, "RAFTBOOK_API_KEY": key})
+        assert result.exit_code == code, result.output
+        return result
+
+    def imported(*more, **how):
+        return json.loads(run("account", "import", roster, "--deposit", "5USD", "--pseudonyms", *more, **how).stdout)
+
+    def names(**how):
+        ranking = run("ranking", "--in", "USD", "--roster", roster, **how)
+        return {row["account"]: row["name"] for row in json.loads(ranking.stdout)["accounts"]}, ranking.stderr
+
+    run("asset", "add", "USD", "--decimals", "2")
+    assert "admin key" in run("account", "import", roster, "--pseudonyms", key=None, code=2).stderr
+    people = imported()["people"]
+    cards, jose = sheet.read_text(encoding="utf-8"), people[0]["account"]
+    assert re.search(f"José</h2><p>jose@example.edu</p><p>Account <b>{jose}</b>", cards)
+    assert [
+        one["account"] for one in json.loads(run("balances", key=re.findall(r'key=([\w-]+)"', cards)[0]).stdout)
+    ] == [jose]
+    assert (imported()["new_keys"], sheet.read_text(encoding="utf-8")) == (0, cards)
+    assert "add --pseudonyms" in run("account", "import", roster, code=2).stderr
+    assert names() == ({one["account"]: one["name"] for one in people}, "")
+    assert ",'=Li," in run("ranking", "--in", "USD", "--roster", roster, "-o", "csv").stdout
+
+    async def paid():
+        async with RaftbookClient(url, api_key=operator) as client:
+            return [one["account"] async for page in client.history("transfers") for one in page]
+
+    accounts = sorted(one["account"] for one in people)
+    assert asyncio.run(paid()) in (accounts, accounts[::-1]), "the log does not show the order of the roster"
+
+    # Without the secret, the same roster gives nothing that the exchange has.
+    other = json.loads(run("account", "create", "other", "--role", "admin").stdout)["key"]
+    guess = run("account", "import", roster, "--pseudonyms", "--dry-run", key=other)
+    assert "another admin key has given pseudonyms" in guess.stderr
+    assert {one["account"] for one in json.loads(guess.stdout)["people"]}.isdisjoint(accounts)
+    assert "nobody of" in names(key=other)[1]
+    assert key_name(jose, "José", "jose@example.edu", "") != people[0]["key_name"]
+
+    roster.write_text(f"name,email,account\nJosé García,jose@example.edu,{jose}\nLate,,\n", encoding="utf-8")
+    assert [one["key"] for one in imported()["people"]] == ["exists", "new"]
+    roster.write_text("name,email,account\nJoseph,joseph@example.edu,jose\n", encoding="utf-8")
+    assert "an earlier roster gave" in run("account", "import", roster, "--pseudonyms", code=2).stderr
+    roster.write_text("name\nNamed\n", encoding="utf-8")
+    run("account", "import", roster)
+    assert "is a second account" in run("account", "import", roster, "--pseudonyms").stderr
