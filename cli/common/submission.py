@@ -30,6 +30,7 @@ WAIT_S: Final = 10.0
 """How long to wait for a definite answer: twice as long as a command is valid by default."""
 ANSWER_S: Final = 1.0
 """How much longer the node's answer may take."""
+_ANSWER_LOST: Final = "the first answer was lost, so this report shows the result without any trades; it counts once"
 
 
 def submits(
@@ -64,11 +65,18 @@ def submits(
 
 
 def submit_and_report(
-    kind: type[Command], fields: Json, *, access: Access, output: OutputFormat | None, wait_s: float = WAIT_S
+    kind: type[Command],
+    fields: Json,
+    *,
+    access: Access,
+    output: OutputFormat | None,
+    wait_s: float = WAIT_S,
+    has_new_id: bool = False,
 ) -> None:
     """Submits a command with these `fields`, prints its report, and exits with the code for its outcome.
 
-    With `wait_s` 0, a pending report is enough. Raises InvalidCommandError before anything is sent.
+    With `wait_s` 0, a pending report is enough. `has_new_id` says that the user has not chosen the id.
+    Raises InvalidCommandError before anything is sent.
     """
     from cli.common.decimals import NodeDecimals
     from raftbook.formats.json import KeptConditions, command_from_fields
@@ -77,6 +85,7 @@ def submit_and_report(
     decimals = NodeDecimals(access)
     fields = {**fields, **decimals.decided(fields)}
     if "reference" in fields:
+        has_new_id = not fields["reference"]
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
     op = next(op for op, known in COMMANDS.items() if known is kind)
     conditions = KeptConditions()
@@ -85,6 +94,8 @@ def submit_and_report(
     )
     document = conditions.document(command)
     report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
+    if has_new_id:
+        report = _as_first_try(report)
     print_result(report, output, report_view, print_report)
     if remedy is None or report.get("reason") != Reason.INVALID_ORDER.value:  # Else the remedy says it with options.
         tell_warning(report)
@@ -97,6 +108,18 @@ def submit_and_report(
         then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
         tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def _as_first_try(report: Json) -> Json:
+    """Nobody else can have sent an id that was just drawn. So a duplicate is the client's own copy."""
+    if not any(event.get("duplicate") for event in report["events"]):
+        return report
+
+    def unmarked(document: Json) -> dict[str, Any]:
+        return {name: value for name, value in document.items() if name != "duplicate"}
+
+    warning = "\n".join(filter(None, (report.get("warning"), _ANSWER_LOST)))
+    return {**unmarked(report), "events": [*map(unmarked, report["events"])], "warning": warning}
 
 
 def submit_each(commands: Sequence[Json], access: Access, output: OutputFormat | None) -> None:

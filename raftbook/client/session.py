@@ -18,7 +18,14 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
-from raftbook.client.submitting import ATTEMPT_WAIT_S, Delivery, is_definite, may_be_repeated, with_not_after
+from raftbook.client.submitting import (
+    ATTEMPT_WAIT_S,
+    Delivery,
+    fetch_earlier_copies,
+    is_definite,
+    may_be_repeated,
+    with_not_after,
+)
 from raftbook.client.transport.nodes import asked_pause_s, may_have_been_taken, may_serve_later
 from raftbook.client.transport.stream_connection import (
     StreamConnection,
@@ -101,6 +108,7 @@ class Session:
         self._problem = "it is not open"
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
+        self._fetching: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as staying:
@@ -127,8 +135,10 @@ class Session:
         assert self._task is not None
         if waits:
             await self.settled()
-        self._task.cancel()
-        await asyncio.wait((self._task,))
+        tasks = (self._task, *self._fetching)
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
         for command in list(self._unanswered.values()):
             command.future.cancel()
             self._forget(command)
@@ -313,13 +323,21 @@ class Session:
             self._on_report(report)
         if command.future.done():
             return  # Canceled or timed out in this turn of the loop.
-        if is_definite(report):
+        if is_definite(report) and command.delivery.earlier_copies():
+            self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
+            task.add_done_callback(self._fetching.discard)
+        elif is_definite(report):
             command.future.set_result(report)
         elif command.delivery.to_send:
             # The node may be cut off from the others.
             self._leave(f"{self.url} did not execute a command in {ATTEMPT_WAIT_S:g} s")
         else:
             self._give_up(command, UnreachableError("it was not executed in time"))
+
+    async def _answer_with_first_copy(self, command: _Command) -> None:
+        await fetch_earlier_copies(self._streams.http, self.url or self._streams.nodes.current, command.delivery)
+        if not command.future.done():
+            command.future.set_result(command.delivery.reports()[0])
 
     def _refused(self, command: _Command, problem: ProblemError) -> None:
         command.was_sent = False
@@ -360,6 +378,9 @@ class Session:
 
     def _give_up(self, command: _Command, error: Exception) -> None:
         if command.future.done():
+            return
+        if not command.delivery.undecided:  # Only the report of an earlier copy is missing.
+            command.future.set_result(command.delivery.reports()[0])
             return
         if command.was_sent:
             command.delivery.lost([0])

@@ -11,6 +11,9 @@ If a node fails while it handles a command, nobody knows whether the command was
 | `tick`, `settle` | is sent again |
 | any other (`replace`, `cancel_all`, `set_status`, `uncross`, fees, credit, keys) | is not sent again: a delayed duplicate could run after the next command and undo it. OutcomeUnknownError says until when it may run |
 
+A copy is also sent if a node answers `pending`. If that first copy was executed, the client fetches its report. So only a
+lost answer lets the client's own copy appear as a `duplicate`.
+
 A command that a node refused to take (busy, draining, not caught up, disk full) was not taken, so it always goes to the
 next node. No copy goes to a cluster with another id: every request names the id (http.py), and such a cluster refuses it.
 
@@ -23,6 +26,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
@@ -51,6 +55,8 @@ ATTEMPT_WAIT_S: Final = 2.0
 """How long a node may take to execute a command before the client tries another. Electing a leader takes less."""
 ANSWER_S: Final = 1.5
 """How much longer than that an answer may take before it counts as lost."""
+FIRST_COPIES_S: Final = 1.0
+"""How long the client asks for the reports of earlier copies. Without them, it returns those of the last copies."""
 ROUND_PAUSE_S: Final = 0.05
 """The pause after all nodes have failed once."""
 
@@ -135,6 +141,8 @@ class Submitting:
                 break
         if delivery.undecided:
             raise delivery.outcome_unknown(cause)
+        if delivery.earlier_copies():
+            await fetch_earlier_copies(self._http, self._nodes.current, delivery)
         return delivery.reports()
 
     async def _attempt(self, url: str, delivery: Delivery, wait_s: float) -> bool:
@@ -203,6 +211,18 @@ class Submitting:
         return _reports(answer, len(documents))
 
 
+async def fetch_earlier_copies(http: HttpExchange, url: str, delivery: Delivery) -> None:
+    """Gives the delivery the reports of its `earlier_copies`, as far as this node has them."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(FIRST_COPIES_S):
+            for origin, first, count in delivery.earlier_copies():
+                with suppress(UnreachableError, LostAnswerError, ProblemError):
+                    path, parameters = f"/v1/submissions/{origin}/{first}", {"count": str(count), "wait_s": "0"}
+                    answer = await http.request(url, "GET", path, parameters, timeout_s=FIRST_COPIES_S)
+                    for report in _reports(answer, count):
+                        delivery.heard_of_copy(report)
+
+
 def _reports(answer: Answer, count: int) -> list[Report]:
     """The reports in an answer. Raises ProblemError if there are not `count` of them."""
     reports = cast("list[Report]", documents_of(answer))
@@ -252,16 +272,26 @@ def is_definite(report: Report) -> bool:
     return report["status"] != "pending"
 
 
+def is_duplicate(report: Report) -> bool:
+    return any(event.get("duplicate") for event in report["events"])
+
+
+def _submission(report: Report) -> tuple[str, int]:
+    return report["origin"] or "", report["origin_sequence"] or 0
+
+
 class Delivery:
     """A batch of commands in order, and which of them have an answer. Positions are indexes of `documents`. Pure."""
 
-    __slots__ = ("_in_doubt", "_pending", "_reports", "documents")
+    __slots__ = ("_copies", "_in_doubt", "_pending", "_reports", "documents")
 
     def __init__(self, documents: Sequence[Mapping[str, object]]) -> None:
         self.documents = documents
         self._reports: list[Report | None] = [None] * len(documents)
         self._in_doubt: set[int] = set()
         self._pending: dict[int, Report] = {}
+        self._copies: dict[tuple[str, int], int] = {}
+        """The positions of all copies that were pending, by their origin and sequence."""
 
     @property
     def is_in_doubt(self) -> bool:
@@ -301,6 +331,7 @@ class Delivery:
             else:
                 self._in_doubt.add(position)
                 self._pending[position] = report
+                self._copies[_submission(report)] = position
 
     def followed(self, report: Report) -> None:
         """Takes a later report of a pending command."""
@@ -309,6 +340,31 @@ class Delivery:
         for position, pending in list(self._pending.items()):
             if (pending["origin"], pending["origin_sequence"]) == (report["origin"], report["origin_sequence"]):
                 self._decide(position, report)
+
+    def earlier_copies(self) -> list[tuple[str, int, int]]:
+        """The pending copies that may be why a last copy is a duplicate or was refused: origin, sequence and count."""
+        runs: list[tuple[str, int, int]] = []
+        for (origin, sequence), position in self._copies.items():
+            last = self._reports[position]
+            if last is None or _submission(last) == (origin, sequence):
+                continue
+            if last["status"] == "rejected" or is_duplicate(last):
+                follows = bool(runs) and (runs[-1][0], runs[-1][1] + runs[-1][2]) == (origin, sequence)
+                _, first, count = runs.pop() if follows else (origin, sequence, 0)
+                runs.append((origin, first, count + 1))
+        return runs
+
+    def heard_of_copy(self, report: Report) -> None:
+        """Takes the report of an earlier copy if that copy has decided the command."""
+        position = self._copies.get(_submission(report))
+        if position is None or not is_definite(report) or is_duplicate(report):
+            return
+        last = self._reports[position]
+        assert last is not None
+        # A copy that came too late is refused, and that says nothing about the command.
+        is_same_refusal = report.get("reason") == last.get("reason") and is_duplicate(last)
+        if report["status"] == "accepted" or is_same_refusal:
+            self._reports[position] = report
 
     def lost_sight(self) -> None:
         """No node knew the pending commands. Those that may be repeated will be sent again."""

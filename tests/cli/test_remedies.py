@@ -11,6 +11,8 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook.client.submitting import Submitting
+from raftbook.client.transport.http import LostAnswerError
 from tests.cli.served_node import served_node
 from tests.client.commands import new
 from tests.support.certificates import make_certificates
@@ -66,6 +68,26 @@ def test_an_order_that_the_account_does_not_have_names_the_account(run):
     assert run("cancel", "--client-order-id", "a1", "--account", "alice").exit_code == 0
     # It is known, and the reason says that it is canceled already.
     assert run("cancel", "--client-order-id", "a1", "--account", "alice").stderr == ""
+
+
+def test_the_copy_that_the_client_sends_after_a_lost_answer_is_no_duplicate(run, monkeypatch):
+    post, lost = Submitting._post, set()
+
+    async def loses_the_first_answer(self, url, documents, *more):
+        reports = await post(self, url, documents, *more)
+        if (sent := str(documents)) not in lost:
+            lost.add(sent)
+            raise LostAnswerError("the connection broke")
+        return reports
+
+    order = (*BUY, "--symbol", "ACME", "--account", "patient", "-o", "table")
+    assert "duplicate" not in run(*order, "--client-order-id", "mine").stdout
+    monkeypatch.setattr(Submitting, "_post", loses_the_first_answer)
+    for more in ((), ("--take-profit", "2")):
+        result = run(*order, *more)
+        assert (result.exit_code, "duplicate" in result.stdout) == (0, False), result.output
+        assert "the first answer was lost" in result.stderr
+    assert "duplicate" in run(*order, "--client-order-id", "mine").stdout
 
 
 def test_an_order_without_a_price_is_told_of_market_orders(run):

@@ -164,6 +164,30 @@ async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(
     assert (await client.book("ACME"))["bids"] == [["100.25", "15"]]
 
 
+@pytest.mark.parametrize("way", ["request", "session"])
+async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_first_report(client, nodes, way):
+    await client.submit_many([new("old"), new("gone"), new("ask", side="sell", price="101")])
+    cancel = {"op": "cancel", "account": "alice", "client_order_id": "gone"}
+    commands = [new("a1", account="bob", price="101"), new("old"), new("a2", quantity="0.5"), cancel]
+    taken = nodes.service.taken
+    async with client.session() as session:
+        nodes.service.stall()
+        in_session = way == "session"
+        answers = asyncio.gather(*map(session.send, commands)) if in_session else client.submit_many(commands)
+        answering = asyncio.ensure_future(answers)
+        await nodes.service.has_taken(taken + 2 * len(commands))
+        nodes.service.resume()
+        reports = await answering
+
+    assert "trade" in [event["event"] for event in reports[0]["events"]]
+    assert [(report["status"], "duplicate" in report) for report in reports] == [
+        ("accepted", False),
+        ("accepted", True),  # The user has repeated it.
+        ("rejected", False),
+        ("accepted", False),
+    ]
+
+
 async def test_both_copies_carry_the_same_time(client, nodes):
     await client.book("ACME")
     entered = []

@@ -27,7 +27,7 @@ async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes, 
     monkeypatch.setattr(Delivery, "answered", resume_after_two)
     nodes.service.stall()
     report = await client.submit_list("otoco", bracket()["orders"], symbol="ACME", account="alice")
-    assert report["duplicate"]
+    assert "duplicate" not in report
     assert await client.orders() == report["orders"]
     assert await client.orders(status="inactive") == report["orders"][1:]
 

@@ -114,7 +114,8 @@ def submit(
         dry_run_order(linked or {"op": "new", **order}, access=access, output=output)
     else:
         wait_s = timeout_s if wait == "committed" else 0.0
-        submit_and_report(NewList if linked else NewOrder, linked or order, access=access, output=output, wait_s=wait_s)
+        kind, is_new = NewList if linked else NewOrder, order["client_order_id"] is None
+        submit_and_report(kind, linked or order, access=access, output=output, wait_s=wait_s, has_new_id=is_new)
 
 
 def _check_options_with_file(context: typer.Context) -> None:
