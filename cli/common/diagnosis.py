@@ -67,6 +67,8 @@ async def reasons_of_absence(cluster: Mapping[str, Any]) -> dict[str, str]:
     """Tries the peer address of each unreachable node. Returns what happened there, by the node's id."""
     import asyncio
 
+    if cluster.get("is_instance"):
+        return {}  # Peer addresses are not for participants.
     missing = [node for node in cluster["nodes"] if not node["reachable"]]
     words = await asyncio.gather(*(_probe(node["peer_address"]) for node in missing))
     return {node["id"]: word for node, word in zip(missing, words, strict=True)}

@@ -38,6 +38,7 @@ ClusterReason = Literal[
 
 EXPIRES_SOON: Final = timedelta(days=30)
 RUNS_ALONE: Final = "is running, but its peers cannot reach it"
+OF_VENUE: Final = "the instance keeps trying; if this lasts, check your network, and tell the venue's operator"
 
 _YEAR_NS: Final = 366 * DAY_NS
 _WRONG_CLOCK_S: Final = 1.0
@@ -150,6 +151,7 @@ def cluster_needs(cluster: Json, reasons: Mapping[str, str]) -> Iterator[dict[st
         yield from _missing_nodes(cluster, reasons)
     else:
         is_alone = not kept_out and sum(node["reachable"] for node in cluster["nodes"]) == 1
+        is_alone &= not cluster.get("is_instance")
         yield need("no_quorum", no_quorum(cluster, reasons) + (f"; {_HAVE_MOVED}" if is_alone else ""))
     if full := [node["id"] for node in cluster["nodes"] if node.get("storage_full")]:
         detail = f"the disk is full at {', '.join(full)}; free some space, or these nodes accept no orders"
@@ -178,7 +180,9 @@ def _missing_nodes(cluster: Json, reasons: Mapping[str, str]) -> Iterator[dict[s
     if missing := [node for node in cluster["nodes"] if not node["reachable"] and node["id"] not in kept_out]:
         absent = ", ".join(" ".join(filter(None, (node["id"], reasons.get(node["id"])))) for node in missing)
         voters = [node["reachable"] for node in cluster["nodes"] if node.get("is_voter", True)]
-        if 2 * sum(voters) > len(voters):
+        if cluster.get("is_instance"):
+            helps = "the venue goes on, and its operator must see to this"
+        elif 2 * sum(voters) > len(voters):
             helps = _what_helps(missing, reasons)
         else:
             commands = " and ".join(f"`raftbook cluster remove-node {node['id']}`" for node in missing)
@@ -240,6 +244,8 @@ def no_quorum(cluster: Json, reasons: Mapping[str, str]) -> str:
             for shard in cluster["shards"]
             if not shard["cluster"] or not shard["cluster"]["quorum"]
         )
+    if cluster.get("is_instance"):
+        return f"no quorum: your instance reaches no majority of the venue, so no order can be executed; {OF_VENUE}"
     nodes = [node for node in cluster["nodes"] if node.get("is_voter", True)]
     missing = [node for node in nodes if not node["reachable"]]
     if not missing:

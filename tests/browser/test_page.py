@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -508,10 +509,19 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
     page = await pages.open("own", account="participant")
     await enter(page, "buy", "0.05", "3")
     await expect(ladder_row(page, "bids", "0.05").locator(".own")).to_have_text("3")
-    status = await cluster.wait_for_instance(url, deadline_s=60)
-    await expect(page.locator("#confirmed")).to_have_text(f"Confirmed to block {status['confirmed']['size']:,}")
     async with RaftbookClient(url) as client:
         await client.cancel_all("participant")
+        for side, account in ((client.sell, "participant"), (client.buy, "neighbour")):
+            await side("WIDGET", 1, price="3", account=account)
+        await expect(page.locator("#checks-fills")).to_contain_text(re.compile("^[1-9], for participant"))
+        trades = (await client.get("/v1/instance")).document["checked_trades"]
+        await expect(page.locator("#confirmed")).to_have_text(re.compile(f"^{trades} trades? checked"))
+        await expect(page.locator("#checks-signers")).to_contain_text("of 3 voters")
+        await expect(page.locator("#checks-unchecked")).to_contain_text("None")
+        await expect(page.locator("#node-rows")).to_be_hidden()
+        async with page.expect_download() as download:
+            await page.click("#save-checkpoint")
+        assert await client.compare_checkpoint((await (await download.value).path()).read_text()) > 0
     assert pages.complaints == []
     await cluster.terminate("own")
     await expect(page.locator("#confirmed")).to_have_text("Instance stopped")

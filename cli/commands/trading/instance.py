@@ -16,6 +16,7 @@ from cli.common.notes import read_note
 from cli.display.errors import ExitCode, sentence_of, tell
 from cli.display.output import print_result
 from raftbook.errors import NoQuorumError, NotHeldError, ProblemError, RaftbookError, UnreachableError, VenueFaultError
+from raftbook.queries.attention import OF_VENUE
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -117,6 +118,7 @@ def status(*, access: _OfInstance, output: options.Output = None) -> None:
     found = cast("dict[str, Any]", _ask_instance(access, lambda client: client.get("/v1/instance")).document)
     print_result(found, output, _status_table)
     if found["status"] != "confirmed":
+        tell(f"the books are not confirmed; {OF_VENUE}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
 
 
@@ -133,6 +135,9 @@ def _status_table(found: dict[str, Any]) -> Table:
         ("record", f"from block {found['first_block']:,} on"),
         ("own fills of", ", ".join(found["checked_accounts"]) or "no account"),
     ]
+    if "checked_trades" in found:  # An instance of an earlier release does not count.
+        counts = f"trades checked: {found['checked_trades']:,}; own fills found: {found['found_fills']:,}"
+        rows.append(("since its start", counts))
     for number, period in enumerate(found["unchecked"], 1):
         times = f"{utc_time(period['from_time'])} to {utc_time(period['to_time'])}"
         rows.append((f"unchecked {number}", f"blocks {period['from_block']:,} to {period['to_block'] - 1:,}, {times}"))

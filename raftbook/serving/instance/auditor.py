@@ -35,7 +35,7 @@ from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 from raftbook.serving.instance.books import Books, Breach
 from raftbook.serving.instance.folder import InstanceFolder, Record
-from raftbook.serving.instance.follower import Follower
+from raftbook.serving.instance.follower import Follower, problem_text
 from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT, Blocks, Tree
 from raftbook.tape.records import encode_books
 from raftbook.vocabulary.types import SECOND_NS
@@ -89,6 +89,8 @@ class Auditor:
         """When the last round with a confirmation began, by the loop and by the wall clock."""
         self._recorded_books: Books | None = None
         """The books of the last line of the record. Other books begin with an unchecked period."""
+        self._checked_trades = self._found_fills = 0
+        """Since the start, in confirmed blocks."""
         self._last_size = -1
         self._least_size = 0
         """The size that the voters have last signed with a nonce. A smaller checkpoint is an old one."""
@@ -151,7 +153,7 @@ class Auditor:
             except RaftbookError as error:
                 if error.code in ("key_revoked", "unauthenticated"):  # A majority refuses the key.
                     raise
-                self.problem = str(error)
+                self.problem = problem_text(error)
             await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
 
     async def read_voters(self) -> None:
@@ -232,6 +234,9 @@ class Auditor:
         if books.breach is not None and books.breach.block < signed.size:
             raise self._broken(books, books.breach, signed)
         await self._record(books, signed, own, hashes)
+        trades, fills = books.take_counts(0 if record is None else record.tree.size, signed.size)
+        self._checked_trades += trades
+        self._found_fills += fills
         self._confirmed, self.problem = began, None
 
     async def _record(self, books: Books, signed: Checkpoint, tree: Tree, hashes: bytes | None) -> None:
@@ -385,6 +390,7 @@ class Auditor:
                 "size": checkpoint.size,
                 "root": b64encode(checkpoint.root).decode(),
                 "signed_by": [signature.name for signature in checkpoint.note.signatures],
+                "checkpoint": checkpoint.note.format(),
                 "time": None if self._confirmed is None else self._confirmed[1],
             }
         stale_since, books = self.stale_since, follower.books
@@ -403,6 +409,8 @@ class Auditor:
             else max(0, books.blocks.tree.size + bool(books.blocks.chain) - record.tree.size),
             "first_block": None if record is None else record.first_block,
             "unchecked": [] if record is None else [period._asdict() for period in record.unchecked],
+            "checked_trades": self._checked_trades,
+            "found_fills": self._found_fills,
             "checked_accounts": follower.accounts,
             "earlier_records": self.folder.earlier_records(),
         }

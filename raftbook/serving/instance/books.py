@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Mapping
 from typing import Annotated, Final, NamedTuple, TypeVar
 
@@ -97,7 +97,13 @@ class Books:
         self.witnesses: dict[str, Witness] = {}
         self.agree: list[str] = []
         self.differ: list[str] = []
-        self._trades: OrderedDict[int, tuple[bytes, Instrument]] = OrderedDict()
+        self._trades: OrderedDict[int, tuple[bytes, Instrument, int]] = OrderedDict()
+        """Each with its block."""
+        self._found: dict[int, set[str]] = {}
+        """By trade: the accounts whose fills were counted."""
+        self._new_trades: Counter[int] = Counter()
+        self._new_fills: Counter[int] = Counter()
+        """Both by block, until `take_counts`."""
         self._open_block: tuple[bytes, list[Entry]] = (first.chain, [])
 
     def take(self, update: Update) -> list[EntryResult]:
@@ -129,11 +135,14 @@ class Books:
         except TapeError as error:
             self.breach = Breach(error, self.blocks.tree.size, *self._open_block)
             return None
+        block = self.blocks.tree.size
         for touched in result.touched:
             for trade in touched.trades:
-                self._trades.setdefault(trade_id_of(trade), (trade, touched.instrument))
+                if (trade_id := trade_id_of(trade)) not in self._trades:
+                    self._trades[trade_id] = (trade, touched.instrument, block)
+                    self._new_trades[block] += 1
         while len(self._trades) > TRADES_KEPT:
-            self._trades.popitem(last=False)
+            self._found.pop(self._trades.popitem(last=False)[0], None)
         return result
 
     def hear_witnesses(self, up_to: int) -> None:
@@ -145,6 +154,20 @@ class Books:
             for voter in due:
                 (self.agree if self.witnesses.pop(voter).digest == digest else self.differ).append(voter)
 
+    def count_fill(self, account: str, fill: Mapping[str, object]) -> None:
+        """Takes a fill that the books do not lack. It counts if it was compared, and once, although nodes repeat it."""
+        trade_id = int(str(fill["trade_id"]))
+        if int(str(fill["log_index"])) > self.agreed_index and trade_id in self._trades:
+            found = self._found.setdefault(trade_id, set())
+            self._new_fills[self._trades[trade_id][2]] += account not in found
+            found.add(account)
+
+    def take_counts(self, first: int, end: int) -> tuple[int, int]:
+        """The new trades and own fills in the blocks before `end`. Trades before block `first` do not count again."""
+        trades = {block: self._new_trades.pop(block) for block in [*self._new_trades] if block < end}
+        fills = [self._new_fills.pop(block) for block in [*self._new_fills] if block < end]
+        return sum(count for block, count in trades.items() if block >= first), sum(fills)
+
     def lacks(self, fill: Mapping[str, object]) -> bool:
         """Whether a trade of the checked period is not on the tape as `fill` tells it. The books have its log index."""
         trade_id, log_index = (str(fill.get(name)) for name in ("trade_id", "log_index"))
@@ -155,7 +178,7 @@ class Books:
             return False
         if int(trade_id) not in self._trades:
             return True
-        encoded, instrument = self._trades[int(trade_id)]
+        encoded, instrument, _ = self._trades[int(trade_id)]
         trade = decode_trade(encoded)
         public = {"symbol": trade.symbol, **public_trade_to_json(trade, instrument)}
         if "order_id" in fill and str(fill["order_id"]) not in (str(trade.maker_order_id), str(trade.taker_order_id)):

@@ -18,7 +18,7 @@ from structlog import get_logger
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
 from raftbook.engine.exchange import Exchange
-from raftbook.errors import NoQuorumError, ProblemError, RaftbookError, TapeError, UnreadableTapeError
+from raftbook.errors import NoQuorumError, ProblemError, RaftbookError, TapeError, UnreachableError, UnreadableTapeError
 from raftbook.formats.json.market import ORDERS, TAPE
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.voters import Voters
@@ -146,7 +146,7 @@ class Follower:
     def _take_failure(self, url: str, error: BaseException) -> None:
         if not isinstance(error, RaftbookError | TimeoutError):
             raise error
-        self.problem = f"{url}: {str(error) or 'no answer in time'}"
+        self.problem = f"{url}: {problem_text(error)}"
         code = getattr(error, "code", None)
         is_error_page = isinstance(error, ProblemError) and error.status >= 400  # Such as a proxy's, in an outage.
         if isinstance(error, TapeError) or (code == "unexpected_answer" and not is_error_page):
@@ -286,10 +286,17 @@ class Follower:
             fill = fills.popleft()
             if books.lacks(fill.told):
                 self.suspects.append(fill)
+            else:
+                books.count_fill(fill.account, fill.told)
 
     def forget(self, url: str) -> None:
         """Drops the fills that this node has told, since it lies."""
         self.suspects = deque(fill for fill in self.suspects if fill.url != url)
+
+
+def problem_text(error: BaseException) -> str:
+    """Leaves out the client's advice to start a node, which a participant cannot do."""
+    return str(error).partition(";")[0] if isinstance(error, UnreachableError) else str(error) or "no answer in time"
 
 
 async def _next(connection: StreamConnection) -> Mapping[str, object]:

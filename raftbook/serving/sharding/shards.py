@@ -20,7 +20,7 @@ from raftbook.client.arguments import path_of_order
 from raftbook.client.submitting import with_not_after
 from raftbook.client.transport.answers import Answer as ShardAnswer
 from raftbook.client.transport.authentication import steady_ns
-from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.json import Json
 from raftbook.serving.server.formats.problems import problem_of
 from raftbook.serving.sharding.shard_map import VENUE, Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
@@ -182,6 +182,8 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
         return ProblemError(504, error.code, f"{shard}: {error}", members={**members, **named})
     problem = problem_of(error)
     if shard == VENUE:
+        if isinstance(error, UnreachableError):  # Its advice is to start a node, which a participant cannot do.
+            return problem_of(UnreachableError(f"venue: {str(error).partition(';')[0]}", error.reasons))
         return problem
     status, code, detail = problem.status, problem.code, problem.detail
     if status == 401:

@@ -7,6 +7,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
+from cli.common.diagnosis import why_no_quorum
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.notary.notes import Note
 from raftbook.vocabulary.commands import RevokeKey
@@ -84,6 +85,34 @@ async def test_it_goes_on_at_another_node_without_a_gap(venue):
     assert (status["status"], status["unchecked"]) == ("confirmed", [])
     assert status["node_url"] not in (None, lost)
     assert status["confirmed"]["size"] == venue.leader.state.blocks.tree.size
+
+
+async def test_it_counts_each_confirmed_trade_and_own_fill_once(venue):
+    async def counts():
+        status = await instance.status()
+        return status["checked_trades"], status["found_fills"]
+
+    await venue.trade(1)  # The instance does not see this trade.
+    instance = await venue.instance()
+    venue.enter("bob sell 3 ACME @ 100 id=s", "alice buy 1 ACME @ 100 id=a", "carol buy 1 ACME @ 100 id=c")
+    await asyncio.sleep(0.01)
+    assert await counts() == (0, 0), "the voters have not confirmed them yet"
+    venue.listeners[instance.source].cut(refuse=True)  # The next node tells the last fills again.
+    await asyncio.sleep(5)
+    assert await counts() == (2, 1)
+    assert (await instance.status())["confirmed"]["checkpoint"] == (instance.path / "checkpoint").read_text()
+
+
+async def test_a_participant_is_never_told_to_start_a_node(venue):
+    instance = await venue.instance()
+    for listener in venue.listeners.values():
+        listener.cut(refuse=True)
+    await asyncio.sleep(12)
+    with pytest.raises(ProblemError) as refused:
+        await instance.client.buy("ACME", 1, price=1, account="alice")
+    told = (await instance.status())["problem"], str(refused.value), await why_no_quorum(instance.client)
+    assert ["start" in text for text in told] == [False] * 3, told
+    assert "no node answers" in told[0]
 
 
 async def test_without_a_link_the_books_are_stale_and_commands_are_not_taken(venue):

@@ -567,7 +567,7 @@ function toTicket(side) {
 const clusterView = new ClusterView(api, nodes, stream, (cluster, error) => {
   showConfirmed(api, cluster);
   if (cluster === null) showProblem(error);
-  else showSingleNode(cluster.nodes.length === 1);
+  else showSingleNode(cluster.nodes.length === 1 && cluster.is_instance !== true);
 });
 
 /**

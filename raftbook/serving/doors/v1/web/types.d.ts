@@ -34,10 +34,13 @@ type Answer<Target> = { document: DocumentOf<Target>; node: ClusterNode; logInde
 type Fault = { kind: string; path?: string | null; count?: number | null; seconds?: number | null; code?: number };
 type InstanceStatus = {
   status: "confirmed" | "stale";
-  confirmed: { size: number; signed_by: string[] } | null;
+  confirmed: { size: number; signed_by: string[]; checkpoint: string; time: number | null } | null;
   problem?: string | null;
-  unconfirmed_blocks: number;
-  unchecked: unknown[];
+  voters: string[];
+  checked_trades: number;
+  found_fills: number;
+  checked_accounts: string[];
+  unchecked: { from_time: number; to_time: number }[];
 };
 type Status = V1.Instrument["status"];
 type Side = V1.Order["side"];
