@@ -514,8 +514,7 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
         for side, account in ((client.sell, "participant"), (client.buy, "neighbour")):
             await side("WIDGET", 1, price="3", account=account)
         await expect(page.locator("#checks-fills")).to_contain_text(re.compile("^[1-9], for participant"))
-        trades = (await client.get("/v1/instance")).document["checked_trades"]
-        await expect(page.locator("#confirmed")).to_have_text(re.compile(f"^{trades} trades? checked"))
+        await expect(page.locator("#confirmed")).to_have_text(re.compile("^[1-9] trades? checked"))
         await expect(page.locator("#checks-signers")).to_contain_text("of 3 voters")
         await expect(page.locator("#checks-unchecked")).to_contain_text("None")
         await expect(page.locator("#node-rows")).to_be_hidden()

@@ -102,3 +102,4 @@ def test_the_commands_of_an_instance_say_who_does_not_answer(monkeypatch):
     assert (status.exit_code, "start one with `raftbook instance start`" in status.stderr) == (1, True)
     start = raftbook(f"instance start --listen {url.removeprefix('http://')}", url)
     assert (start.exit_code, f"no node answers at {url}" in start.stderr) == (3, True)
+    assert "node start" not in start.stderr

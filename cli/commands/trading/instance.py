@@ -45,7 +45,9 @@ def _exit_codes() -> Iterator[None]:
             tell(f"{error.code}: {error}")
             raise typer.Exit(_VENUE_FAULT) from error
         if error.code in (NoQuorumError.code, NotHeldError.code, UnreachableError.code):
-            tell(sentence_of(error))
+            cause = str(error).partition(";")[0]  # The client's advice is to start a node.
+            is_silent = isinstance(error, UnreachableError)
+            tell(f"{cause}; check --url, or tell the venue's operator" if is_silent else sentence_of(error))
             raise typer.Exit(ExitCode.OUTCOME_UNKNOWN) from error
         if isinstance(error, ProblemError) and error.code == "no_such_endpoint":
             raise RaftbookError(f"this is not an instance; give the --url of yours, such as http://{LISTEN}") from error
