@@ -513,6 +513,7 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
         await client.cancel_all("participant")
         for side, account in ((client.sell, "participant"), (client.buy, "neighbour")):
             await side("WIDGET", 1, price="3", account=account)
+        await client.cancel_all("neighbour")  # The seller may have met a bid of an earlier test.
         await expect(page.locator("#checks-fills")).to_contain_text(re.compile("^[1-9], for participant"))
         await expect(page.locator("#confirmed")).to_have_text(re.compile("^[1-9] trades? checked"))
         await expect(page.locator("#checks-signers")).to_contain_text("of 3 voters")
