@@ -23,6 +23,7 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
+from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.cluster.config.cluster_file import dumps
 from raftbook.cluster.replication.network.frames import HANDSHAKE_EPOCH, HEADER_SIZE_BYTES, encode_frame
@@ -190,10 +191,14 @@ async def test_a_renewed_certificate_is_taken_without_a_restart(cluster: SystemC
 
     kept = CertificateFolder(folder / "ours")
     async with served(clients):
-        before = await serial_number()
-        kept.renew("n3", hosts=None, now=datetime.now(UTC), days=60)
-        os.kill(cluster.process_id("n3"), signal.SIGHUP)
-        await taken(before)
+        for days, expiring in ((20, ["n3"]), (60, [])):
+            before = await serial_number()
+            kept.renew("n3", hosts=None, now=datetime.now(UTC), days=days)
+            os.kill(cluster.process_id("n3"), signal.SIGHUP)
+            await taken(before)
+            async with RaftbookClient(cluster.url("n1"), ca_file=folder / "ours/ca.pem") as client:
+                needs = await client.needs()
+            assert [need["node"] for need in needs if need["reason"] == "certificate_expires"] == expiring
         # One that is unfit is told, and the good one stays in use.
         before = await serial_number()
         good = kept.certificate_file("n3").read_bytes()
