@@ -35,16 +35,21 @@ from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     CancelOrder,
     ClearBook,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     CreateKey,
     Deposit,
     Entry,
     Malformed,
     NewList,
     NewOrder,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -59,6 +64,7 @@ from raftbook.vocabulary.commands import (
     SetSchedule,
     SetStatus,
     Settle,
+    SettleQuestion,
     Tick,
     Transfer,
     Uncross,
@@ -873,6 +879,9 @@ events = st.one_of(
             st.none() | st.just(FeeAsset.RECEIVED),
             *[st.none() | st.integers(-10, 10)] * 2,
             st.none() | st.just("José"),
+            st.none() | st.just(SelfTrades.FORBIDDEN),
+            st.none() | positive_integers,
+            st.none() | symbols,
         ),
         st.sampled_from(TradingStatus),
         st.none() | st.sampled_from(Reason),
@@ -941,6 +950,8 @@ COMMAND_TYPES |= {RaiseLevel: 11, AddNode: 12, PromoteNode: 13, RemoveNode: 14}
 COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees: 19, SetCredit: 20}
 COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
 COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27, SetAccountLimits: 28}
+COMMAND_TYPES |= {AddQuestion: 29, SettleQuestion: 30, CorrectTrade: 31, CorrectSettlement: 32, CorrectQuestion: 33}
+COMMAND_TYPES |= {PayDividend: 34}
 
 
 def as_it_stands(event):
@@ -963,7 +974,7 @@ def as_it_stands(event):
 def without_later_fields(command):
     if isinstance(command, NewList):
         return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
-    lengths = {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23, 24), AddNode: (6, 7)}
+    lengths = {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23, 24, 25), AddNode: (6, 7), SetLimits: (9, 10)}
     return shortened(command, lengths.get(type(command), [len(command)]))
 
 

@@ -149,6 +149,10 @@ EventName: TypeAlias = Literal[
     "book_cleared",
     "clear_rejected",
     "account_limits_changed",
+    "adjustment_made",
+    "adjustment_rejected",
+    "fill_corrected",
+    "money_moved",
 ]
 
 
@@ -449,6 +453,8 @@ class Instrument(TypedDict):
     cap_price: NotRequired[str]
     title: NotRequired[str]
     self_trades: NotRequired[str]
+    max_position: NotRequired[str]
+    question: NotRequired[str]
     status: TradingStatusName
     volatility_auction_since: NotRequired[int]
     schedule: NotRequired[Schedule]
@@ -977,6 +983,9 @@ class Event(TypedDict, total=False):
     cap_price: str
     title: str
     self_trades: str
+    max_position: str
+    question: str
+    answers: list[Any]
     requested_status: str
     level: int
     imbalance_quantity: str
@@ -1031,3 +1040,18 @@ class Event(TypedDict, total=False):
     end_time: int
     offsets: list[Any]
     profit: str
+    winner: str
+    void: bool
+    adjustment_id: int
+    adjustment_type: str
+    made_at: int
+    explanation: str
+    former_price: str
+    paid_asset: str
+    from_account: str
+    trade_log_index: int
+    trade_price: str
+    trade_quantity: str
+    is_maker: bool
+    cause: str
+    dividend_asset: str

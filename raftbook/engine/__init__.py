@@ -12,6 +12,8 @@ Each file imports only files that stand below it:
     snapshot.py                 the state as plain values, and back
     invariants.py               what always holds, as a check of the whole state
     money_invariants.py         what always holds of balances, holds and positions
+    adjustments.py              corrections and dividends: a plan of movements, carried out whole or not at all
+    questions.py                questions with several answers
     contracts.py                `settle`, and paying the holders
     schedules.py                `set_schedule`, and the steps that the clock takes
     trading_status.py           instruments, their fees, limits and status, the end of an auction
@@ -89,23 +91,29 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftbook.engine.adjustments import with_trade
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.outcome import Outcome
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     CancelOrder,
     ClearBook,
     Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     CreateKey,
     Deposit,
     Entry,
     Malformed,
     NewList,
     NewOrder,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -120,6 +128,7 @@ from raftbook.vocabulary.commands import (
     SetSchedule,
     SetStatus,
     Settle,
+    SettleQuestion,
     Tick,
     Transfer,
     Uncross,
@@ -128,16 +137,19 @@ from raftbook.vocabulary.commands import (
 from raftbook.vocabulary.events import (
     AccountEvent,
     AccountLimitsEvent,
+    AdjustmentEvent,
     AssetEvent,
     AuctionEvent,
     BookCleared,
     Event,
     FeesEvent,
+    FillCorrection,
     Indication,
     InstrumentEvent,
     KeyEvent,
     LevelEvent,
     MassCanceled,
+    MovementEvent,
     NodeEvent,
     OrderEvent,
     OrderState,
@@ -156,6 +168,7 @@ from raftbook.vocabulary.fields import Offset, Phase
 from raftbook.vocabulary.records import (
     AccountLimits,
     AccountRecord,
+    AdjustmentRecord,
     AssetRecord,
     BalanceRecord,
     Instrument,
@@ -167,6 +180,8 @@ from raftbook.vocabulary.records import (
 )
 from raftbook.vocabulary.types import (
     AccountStatus,
+    AdjustmentType,
+    Cause,
     EventKind,
     FeeAsset,
     IfReached,
@@ -201,6 +216,10 @@ __all__ = [
     "AddAsset",
     "AddInstrument",
     "AddNode",
+    "AddQuestion",
+    "AdjustmentEvent",
+    "AdjustmentRecord",
+    "AdjustmentType",
     "AssetEvent",
     "AssetRecord",
     "AuctionEvent",
@@ -209,8 +228,12 @@ __all__ = [
     "CancelAfter",
     "CancelAll",
     "CancelOrder",
+    "Cause",
     "ClearBook",
     "Command",
+    "CorrectQuestion",
+    "CorrectSettlement",
+    "CorrectTrade",
     "CreateKey",
     "Deposit",
     "Entry",
@@ -220,6 +243,7 @@ __all__ = [
     "Execution",
     "FeeAsset",
     "FeesEvent",
+    "FillCorrection",
     "IfReached",
     "Indication",
     "Instrument",
@@ -230,6 +254,7 @@ __all__ = [
     "ListType",
     "Malformed",
     "MassCanceled",
+    "MovementEvent",
     "NewList",
     "NewOrder",
     "NodeEvent",
@@ -241,6 +266,7 @@ __all__ = [
     "OrderStatus",
     "OrderType",
     "Outcome",
+    "PayDividend",
     "Peg",
     "Phase",
     "PositionEvent",
@@ -268,6 +294,7 @@ __all__ = [
     "SetSchedule",
     "SetStatus",
     "Settle",
+    "SettleQuestion",
     "SettlementEvent",
     "Side",
     "Tick",
@@ -284,6 +311,7 @@ __all__ = [
     "Weekday",
     "Withdraw",
     "is_compiled",
+    "with_trade",
 ]
 
 

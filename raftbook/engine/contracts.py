@@ -9,7 +9,7 @@ from raftbook.engine.trading.validation import refusal_of_price
 from raftbook.engine.trading_status import change_status
 from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, TRADING
 from raftbook.vocabulary.records import PositionRecord
-from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY, Number, Reason
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, CORRECTABLE_NS, MAX_INTEGER, PAYOUTS_PER_ENTRY, Number, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
@@ -22,40 +22,76 @@ def settle(state: State, command: Settle) -> None:
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
-    contract = book.listing.contract
-    price = settlement_price(book, command.price)
-    if contract is not None and book.phase in (TRADING, AUCTION):
+    price = settlement_price(state, book, command.price)
+    if book.listing.contract is not None and book.phase in (TRADING, AUCTION):
         price = Refusal(Reason.INSTRUMENT_OPEN, "halt or end the contract before you enter its result")
     if isinstance(price, Refusal):
         state.refuse(price.reason, price.detail, book)
-        return
-    assert contract is not None
-    if contract.settlement_price is not None:
+    elif book.settlement_price is not None:
         state.journal.repeated_book_event(INSTRUMENT_SETTLED, book, price)
-        return
+    else:
+        settle_at(state, book, price)
+        if state.feature_level >= ADJUSTMENTS_LEVEL and book.instrument.question is None:
+            keep_correctable(state, book)
+
+
+def settle_at(state: State, book: OrderBook, price: int) -> None:
+    """Ends the contract, and has its holders paid. One that was settled before only gets this price."""
+    contract = book.listing.contract
+    assert contract is not None
     if book.phase != ENDED:
         change_status(state, book, ENDED, None, uncrosses=False)
+    if contract.settlement_price is None and contract.holders:
+        state.timetable.add_unpaid(book)
+    if contract.settlement_price is None and state.feature_level >= ADJUSTMENTS_LEVEL:
+        contract.settled_positions = [(one.account, one.quantity) for one in contract.holders if one.quantity != 0]
+        contract.correctable_until = MAX_INTEGER  # An answer stays so until its question is settled.
     contract.settlement_price = price
     state.journal.book_event(INSTRUMENT_SETTLED, book, price, False)
-    if contract.holders:
-        state.timetable.add_unpaid(book)
 
 
-def settlement_price(book: OrderBook, entered: Number) -> int | Refusal:
+def keep_correctable(state: State, book: OrderBook) -> None:
+    """The time begins in which the settlement can be corrected."""
+    assert book.listing.contract is not None
+    time: int = state.journal.time
+    state.adjustments.keep_correctable(book.listing.contract, min(time + CORRECTABLE_NS, MAX_INTEGER), time)
+
+
+def answers_of(state: State, question: str) -> list[OrderBook]:
+    """The answers of a question, as they were added. Empty if there is no such question. O(instruments)."""
+    return [book for book in state.books.values() if book.instrument.question == question]
+
+
+def settlement_price(state: State, book: OrderBook, entered: Number) -> int | Refusal:
     """The price from the floor, if the instrument can be settled at it once it has stopped trading, or was."""
+    price, settled, instrument = price_of_result(book, entered), book.settlement_price, book.instrument
+    if settled is not None and price != settled:
+        remedy = "transfers can correct a mistake"
+        if state.feature_level >= ADJUSTMENTS_LEVEL:
+            remedy = "correct the settlement to enter another result"
+        text = decimal_text(settled + instrument.floor, instrument.price_decimals)
+        return Refusal(Reason.ALREADY_SETTLED, f"it was settled at {text}; {remedy}")
+    if settled is None and instrument.question is not None and not isinstance(price, Refusal):
+        left = [answer for answer in answers_of(state, instrument.question) if answer.settlement_price is None]
+        if price != 0 or len(left) == 1:
+            detail = (
+                f"one answer can be settled only at 0, while another is left; settle the question {instrument.question}"
+            )
+            return Refusal(Reason.INVALID_QUESTION, detail)
+    return price
+
+
+def price_of_result(book: OrderBook, entered: Number) -> int | Refusal:
+    """The price from the floor, if it is a result that the instrument can have."""
     listing = book.listing
     contract = listing.contract
     if contract is None:
         detail = "only a contract is settled; to delist this instrument, set its status to ended"
         return Refusal(Reason.INVALID_INSTRUMENT, detail)
     units = entered.to_units(listing.price_decimals)
-    price = None if units is None else units - contract.floor
-    if contract.settlement_price is not None and price != contract.settlement_price:
-        settled = decimal_text(contract.settlement_price + contract.floor, listing.price_decimals)
-        return Refusal(Reason.ALREADY_SETTLED, f"it was settled at {settled}; transfers can correct a mistake")
-    if price is None or price % book.instrument.tick_size != 0 or not 0 <= price <= contract.width:
+    if units is None or units % book.instrument.tick_size != 0 or not contract.allows(units - contract.floor, True):
         return refusal_of_price("price", entered, listing, "be from {} to {}")
-    return price
+    return units - contract.floor
 
 
 def pay_holders(state: State) -> None:

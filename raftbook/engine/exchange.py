@@ -20,6 +20,7 @@ from warnings import warn
 
 from mypy_extensions import mypyc_attr
 
+from raftbook.engine.adjustments import adjust
 from raftbook.engine.api_keys import create_key, revoke_key
 from raftbook.engine.contracts import pay_holders, positions_in, settle
 from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_limits, set_account_status
@@ -38,6 +39,7 @@ from raftbook.engine.plain_calls import (
     set_price,
     set_replace,
 )
+from raftbook.engine.questions import add_question, settle_question
 from raftbook.engine.schedules import coming_steps, plan_touched, run_step, set_schedule
 from raftbook.engine.session_commands import execute_for_session, forget_idle_sessions
 from raftbook.engine.sessions.invariants import check_sessions
@@ -78,10 +80,14 @@ from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     ClearBook,
     Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     CreateKey,
     Deposit,
     DivisibleEntry,
@@ -89,6 +95,7 @@ from raftbook.vocabulary.commands import (
     Malformed,
     NewList,
     NewOrder,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -102,6 +109,7 @@ from raftbook.vocabulary.commands import (
     SetSchedule,
     SetStatus,
     Settle,
+    SettleQuestion,
     Tick,
     Transfer,
     Uncross,
@@ -207,6 +215,12 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     SetLimits: set_limits,
     ClearBook: clear_book,
     SetAccountLimits: set_account_limits,
+    AddQuestion: add_question,
+    SettleQuestion: settle_question,
+    CorrectTrade: adjust,
+    CorrectSettlement: adjust,
+    CorrectQuestion: adjust,
+    PayDividend: adjust,
 }
 """What carries out each command that is not about one order or a list."""
 

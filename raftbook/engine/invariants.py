@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
-from raftbook.engine.money_invariants import broken, broken_by, check_money, require
+from raftbook.engine.money_invariants import broken, broken_by, check_adjustments, check_money, require
 from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
@@ -117,6 +117,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     _check_accounts(state)
     _check_transfers(state)
     check_money(state)
+    check_adjustments(state)
     for book in state.books.values():  # Last, since an indication needs valid prices.
         told = indication(book, state.feature_level) if book.phase == AUCTION else NO_INDICATION
         require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")

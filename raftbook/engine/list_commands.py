@@ -23,6 +23,7 @@ from raftbook.engine.order_commands import (
 from raftbook.engine.state.order import Order, OrderList, Terms, later_tips, tail_with
 from raftbook.engine.trading.settlement import (
     at_market,
+    beyond_position,
     free_funds,
     refusal_in_contract,
     refusal_of_list,
@@ -149,7 +150,13 @@ def judge_list(state: State, command: NewList, requests: list[Request]) -> Refus
             return _of_order(request, terms)
     if command.list_type != ListType.OTO and requests[-2].terms.quantity != requests[-1].terms.quantity:
         return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)
-    refusal = None if settlement is None else _lack_of_funds(requests, book, settlement)
+    refusal = None
+    if settlement is not None:
+        legs = [_leg(request, settlement) for request in requests]
+        entry = legs.pop(0) if requests[1].is_exit else None
+        refusal = _lack_of_funds(requests[0], entry, legs, book, settlement)
+        if refusal is None and book.instrument.max_position is not None:
+            refusal = beyond_position(book.listing, requests[0].known_account, None, settlement.exposure(entry, legs))
     return refusal or _beyond_limits(state, requests)
 
 
@@ -212,11 +219,10 @@ def _quantity_of_exits(entry: Request, book: OrderBook) -> int:
     return settlement.sure_quantity(_leg(entry, settlement)) // lot * lot
 
 
-def _lack_of_funds(requests: list[Request], book: OrderBook, settlement: Settlement) -> Refusal | None:
-    first = requests[0]
+def _lack_of_funds(
+    first: Request, entry: Leg | None, legs: list[Leg], book: OrderBook, settlement: Settlement
+) -> Refusal | None:
     account = first.known_account
-    legs = [_leg(request, settlement) for request in requests]
-    entry = legs.pop(0) if requests[1].is_exit else None
     if settlement.contract is not None:
         return refusal_in_contract(settlement, account, None, settlement.exposure(entry, legs), "list")
     quote = settlement.needed_by_list(BUY, entry, legs)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raftbook.engine.instrument.contract import NO_EXPOSURE
 from raftbook.vocabulary.codes import BUY, ENDED, NONE, OPEN, SELL
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER
+from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, WINNING_PRICE
 
 if TYPE_CHECKING:
     from raftbook.engine.instrument.contract import Contract, Exposure
@@ -50,6 +50,10 @@ def check_money(state: State) -> None:
                 held[asset] = held.get(asset, 0) + position.held
             if contract.settlement_price is not None and contract.holders:
                 unpaid.append(book.symbol)
+        elif settlement is not None and settlement.exposures is not None:
+            counted = {name: exposure.sums() for name, exposure in settlement.exposures.items()}
+            found = {name: exposure.sums() for name, exposure in _exposures(book, settlement, False).items()}
+            require(counted == found, f"{book.symbol}: the live orders of each account are added up")
     waiting = [book.symbol for book in state.timetable.unpaid]
     require(sorted(waiting) == sorted(unpaid), "each settled contract with holders waits to be paid")
     for name, account in state.registry.accounts.items():
@@ -74,6 +78,30 @@ def check_money(state: State) -> None:
     require(credit == funds.credit, "the credit limits of an asset are added up")
     for asset in funds.assets:
         require(funds.has_room_for(asset, 0), f"{asset}: no balance can leave 64 bits")
+
+
+def check_adjustments(state: State) -> None:
+    """Corrections, dividends and questions. O(adjustments + instruments)."""
+    adjustments = state.adjustments
+    last_trade_id: int = state.journal.last_trade_id
+    for number, record in enumerate(adjustments.records, 1):
+        let_others_run()
+        require(record.adjustment_id == number, "the ids of adjustments count from 1")
+        if record.trade_id is not None:
+            is_once = adjustments.of_trade(record.trade_id) is record and record.trade_id <= last_trade_id
+            require(is_once and record.symbol in state.books, "only a trade that happened is taken back, and once")
+    results: dict[str, list[int | None]] = {}
+    for book in state.books.values():
+        instrument = book.instrument
+        has_positions = instrument.max_position is None or instrument.quote_asset is not None
+        require(has_positions, f"{book.symbol}: only an instrument with assets limits positions")
+        if instrument.question is not None:
+            is_answer = instrument.width == WINNING_PRICE and book.symbol.startswith(f"{instrument.question}-")
+            require(is_answer, f"{book.symbol}: an answer is a contract that is named after its question")
+            results.setdefault(instrument.question, []).append(book.settlement_price)
+    for question, prices in results.items():
+        total = sum([price or 0 for price in prices])
+        require(total == (0 if None in prices else WINNING_PRICE), f"{question}: the results add up to 1, or are all 0")
 
 
 def _held_by_orders(account: Account, held: dict[str, int]) -> dict[str, int]:
@@ -139,19 +167,21 @@ def _check_contract(state: State, book: OrderBook, settlement: Settlement, contr
     require(contract.collateral == contract.owed(), f"{symbol}: the collateral is what the positions are owed")
     last_trade: int = book.last_trade
     require(_is_in_range(last_trade, contract, takes_bounds), f"{symbol}: the last price is between floor and cap")
+    if contract.is_correctable(state.journal.time):
+        net = sum([quantity for _, quantity in contract.settled_positions])
+        require(price is not None and net == 0, f"{symbol}: the positions of a settlement add up to zero")
     if price is not None:
         is_valid = price <= contract.width and price % book.instrument.tick_size == 0
         require(is_valid and book.phase == ENDED, f"{symbol}: a settled contract has ended, at one of its prices")
 
 
-def _is_in_range(price: int, contract: Contract, takes_bounds: bool) -> bool:
-    return price == NONE or contract.allows(price, takes_bounds)
+def _is_in_range(price: int, contract: Contract | None, takes_bounds: bool) -> bool:
+    return price == NONE or contract is None or contract.allows(price, takes_bounds)
 
 
 def _exposures(book: OrderBook, settlement: Settlement, takes_bounds: bool) -> dict[str, Exposure]:
     """Those of the live orders of each account."""
     contract = settlement.contract
-    assert contract is not None
     found: dict[str, Exposure] = {}
     for order in book.live_orders():
         let_others_run()

@@ -28,7 +28,7 @@ from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
-from raftbook.engine.trading.settlement import refusal_in_contract, refusal_of_list
+from raftbook.engine.trading.settlement import beyond_position, refusal_in_contract, refusal_of_list
 from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
 from raftbook.engine.trading.validation import (
     could_wait,
@@ -350,6 +350,7 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
 
 
 def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) -> Refusal | None:
+    """After the funds, it checks the limit on positions."""
     settlement, account = order_list.listing.settlement, order_list.account
     if settlement is None:
         return None
@@ -357,11 +358,16 @@ def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) ->
     legs: dict[int, Leg] = {}
     for order, terms in changes:
         legs[order.order_id] = Leg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+    entry, others = order_list.legs(legs)
+    exposure = settlement.exposure(entry, others)
     if settlement.contract is not None:
-        entry, others = order_list.legs(legs)
-        return refusal_in_contract(settlement, account, order_list.exposure, settlement.exposure(entry, others), "list")
-    refusal = refusal_of_list(settlement, account, SELL, order_list.needed(SELL, legs), order_list.held_base)
-    return refusal or refusal_of_list(settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote)
+        refusal = refusal_in_contract(settlement, account, order_list.exposure, exposure, "list")
+    else:
+        refusal = refusal_of_list(settlement, account, SELL, order_list.needed(SELL, legs), order_list.held_base)
+        refusal = refusal or refusal_of_list(
+            settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote
+        )
+    return refusal or beyond_position(order_list.listing, account, order_list.exposure, exposure)
 
 
 def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refusal | None:

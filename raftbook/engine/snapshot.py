@@ -39,6 +39,7 @@ from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import (
     AccountLimits,
     AccountRecord,
+    AdjustmentRecord,
     AssetRecord,
     Halt,
     Instrument,
@@ -47,6 +48,7 @@ from raftbook.vocabulary.records import (
     Schedule,
 )
 from raftbook.vocabulary.snapshot_rows import (
+    AdjustmentRow,
     AnsweredTransfer,
     AssetRow,
     BalanceRow,
@@ -139,6 +141,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         plain([*state.old_invitations.items()], level) if state.old_invitations or has_sessions else None,
         [sessions.last_id, rows_of_sessions(sessions, level)] if has_sessions else None,
         _limits_of(state),
+        plain(state.adjustments.records, level) or None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -171,7 +174,7 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: 
         [*book.due_lists],
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
-    venue = _venue_of(book, turn, _unfinished_of(state, book), level)
+    venue = _venue_of(state, book, turn, _unfinished_of(state, book))
     if venue is None and not any(later):
         later = [None, None, None]
     return write_row(BookRow, [*values, *later, venue], level)
@@ -182,9 +185,12 @@ def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
     return None if level5 is None else level5.unfinished_in(book)
 
 
-def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue, level: int) -> list[PlainValue] | None:
+def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: PlainValue) -> list[PlainValue] | None:
     """A VenueRow. None if it would be empty."""
-    contract = book.listing.contract
+    contract, level = book.listing.contract, state.feature_level
+    correctable: PlainValue = None
+    if contract is not None and contract.is_correctable(state.journal.time):
+        correctable = plain([contract.correctable_until, contract.settled_positions], level)
     holders = () if contract is None else contract.holders
     fields: list[PlainValue] = [
         None if book.calendar is None else plain(book.calendar.schedule, level),
@@ -194,6 +200,7 @@ def _venue_of(book: OrderBook, turn: int | None, unfinished: PlainValue, level: 
         plain([PositionRow(position.account, position.quantity, position.paid) for position in holders], level),
         plain(book.halt, level),
         unfinished,
+        correctable,
     ]
     return None if all(field in (None, []) for field in fields) else write_row(VenueRow, fields, level)
 
@@ -270,9 +277,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     registry.last_order_id = row.last_order_id
     journal.last_trade_id = row.last_trade_id
     registry.closed.kept = row.closed_orders_kept
-    state.watermarks.update(row.watermarks)
-    if len(state.watermarks) != len(row.watermarks):
-        raise ValueError("snapshot: an origin occurs twice")
+    _restore_watermarks(state, row.watermarks)
     if (version > _VERSION_WITHOUT_KEYS) is (row.api_keys is None):
         raise ValueError(f"snapshot: every version but {_VERSION_WITHOUT_KEYS} has API keys")
     if row.api_keys is not None:
@@ -281,6 +286,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
             raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
     _restore_nodes(state, row)
     _restore_limits(state, row.account_limits)
+    _restore_adjustments(state, row.adjustments)
 
     own_fees: dict[str, dict[str, Fees]] = {}
     money = row.money
@@ -312,6 +318,12 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         raise ValueError(f"snapshot: {error}") from error
 
 
+def _restore_watermarks(state: State, watermarks: list[tuple[str, int]]) -> None:
+    state.watermarks.update(watermarks)
+    if len(state.watermarks) != len(watermarks):
+        raise ValueError("snapshot: an origin occurs twice")
+
+
 def _restore_nodes(state: State, row: ExchangeRow) -> None:
     if (state.feature_level > 1) is (row.nodes is None):
         raise ValueError("snapshot: it has nodes from feature level 2 on")
@@ -335,6 +347,16 @@ def _restore_limits(state: State, row: LimitsRow | None) -> None:
     limiter.used_until.update(row.used_until)
     if _limits_of(state) != plain(row, state.feature_level):
         raise ValueError("snapshot: the limits of accounts are not sorted, occur twice, or say nothing")
+
+
+def _restore_adjustments(state: State, rows: list[object] | None) -> None:
+    if rows is not None and len(rows) == 0:
+        raise ValueError("snapshot: the list of adjustments is empty")
+    for fields in rows or []:
+        let_others_run()
+        row: tuple[object, ...] = read_row(AdjustmentRow, fields, state.feature_level)
+        values = [Number(value[0], value[1]) if isinstance(value, tuple) else value for value in row]
+        state.adjustments.add(AdjustmentRecord._make(values))
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> None:
@@ -459,7 +481,10 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
             balance = state.registry.account(held.account).balance(settlement.quote_asset)
             contract.set_position(contract.position(held.account, balance), held.quantity, held.paid)
         contract.collateral = contract.owed()
-    if _venue_of(book, row.turn, plain(row.unfinished, level), level) != plain(row, level):
+        if row.correctable is not None:
+            until, contract.settled_positions = row.correctable
+            state.adjustments.keep_correctable(contract, until, state.journal.time)
+    if _venue_of(state, book, row.turn, plain(row.unfinished, level)) != plain(row, level):
         raise ValueError(f"snapshot: the schedule or the positions of {book.symbol} are empty, or do not fit it")
 
 

@@ -38,7 +38,7 @@ def add_instrument(state: State, command: AddInstrument) -> None:
     if book is not None and not _may_get_assets(book, command):
         state.refuse(Reason.INSTRUMENT_EXISTS, None, book)
         return
-    instrument = _instrument_with_assets(state, command)
+    instrument = instrument_with_assets(state, command)
     if book is not None and not isinstance(instrument, Refusal) and _without_assets(instrument) != book.instrument:
         instrument = _OTHERWISE_THE_SAME
     if isinstance(instrument, Refusal):
@@ -61,7 +61,7 @@ def _may_get_assets(book: OrderBook, command: AddInstrument) -> bool:
     return names_assets and book.listing.settlement is None and book.phase == CLOSED and book.is_empty
 
 
-def _instrument_with_assets(state: State, command: AddInstrument) -> Instrument | Refusal:
+def instrument_with_assets(state: State, command: AddInstrument) -> Instrument | Refusal:
     instrument = instrument_of(command)
     if isinstance(instrument, Refusal) or instrument.quote_asset is None:
         return instrument
@@ -82,9 +82,8 @@ def _instrument_with_assets(state: State, command: AddInstrument) -> Instrument 
 
 
 def _without_assets(instrument: Instrument) -> Instrument:
-    return instrument._replace(
-        base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
-    )
+    bare = instrument._replace(base_asset=None, quote_asset=None, max_position=None)
+    return bare._replace(maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None)
 
 
 def named_book(state: State, symbol: str) -> OrderBook | None:
@@ -106,7 +105,12 @@ def set_limits(state: State, command: SetLimits) -> None:
     if isinstance(instrument, Refusal):
         state.refuse(instrument.reason, instrument.detail, book)
         return
+    starts_to_limit = book.instrument.max_position is None and instrument.max_position is not None
     state.set_instrument(book, instrument)
+    if starts_to_limit:
+        for order in book.live_orders():
+            state.journal.note_long_work()
+            order.hold()  # This counts its exposure.
     state.journal.instrument_event(LIMITS_CHANGED, book, None)
 
 

@@ -88,7 +88,7 @@ class Payout(NamedTuple):
 def payout_of(state: State, symbol: str, entered: Number) -> Payout | tuple[Reason, str | None]:
     """What is still to be paid at this price, or the reason and the detail why it cannot be settled there."""
     book = state.exchange.books[symbol]
-    price = settlement_price(book, entered)
+    price = settlement_price(state.exchange, book, entered)
     if isinstance(price, Refusal):
         return price
     instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract

@@ -129,6 +129,10 @@ LIMITS_REJECTED: Final = 46
 BOOK_CLEARED: Final = 47
 CLEAR_REJECTED: Final = 48
 ACCOUNT_LIMITS_CHANGED: Final = 49
+ADJUSTMENT_MADE: Final = 50
+ADJUSTMENT_REJECTED: Final = 51
+FILL_CORRECTED: Final = 52
+MONEY_MOVED: Final = 53
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

@@ -263,15 +263,14 @@ def fault_of_tail(order: Command) -> Malformed | None:
 
 def first_level(command: Command) -> int:
     """The feature level from which on the log can have this command."""
-    if _has_value_of_venue(command):
-        return VENUE_LEVEL
-    for level in range(NEWEST_LEVEL, 2, -1):
+    least = max(FIRST_LEVELS.get(type(command), 1), VENUE_LEVEL if _has_value_of_venue(command) else 1)
+    for level in range(NEWEST_LEVEL, max(2, least), -1):
         if field_count(command) not in field_counts(type(command), level - 1):
             return level
     name = getattr(command, "client_order_id", None)
     if name is not None and IDENTIFIER_PATTERN.fullmatch(name) is None:
-        return 2
-    return FIRST_LEVELS.get(type(command), 1)
+        return max(2, least)
+    return least
 
 
 def _has_value_of_venue(command: Command) -> bool:

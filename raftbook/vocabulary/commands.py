@@ -24,6 +24,8 @@ from raftbook.vocabulary.fields import (
     Added,
     Address,
     Amount,
+    Answer,
+    Answers,
     Asset,
     ClientListId,
     ClientOrderId,
@@ -32,6 +34,7 @@ from raftbook.vocabulary.fields import (
     Decimals,
     Duration,
     Encoded,
+    Explanation,
     Flag,
     Holidays,
     Index,
@@ -47,6 +50,7 @@ from raftbook.vocabulary.fields import (
     Origin,
     Phases,
     PublicKey,
+    Question,
     Reference,
     StatusAfterAuction,
     Symbol,
@@ -54,6 +58,7 @@ from raftbook.vocabulary.fields import (
     Time,
     Timeout,
     TimeZone,
+    Title,
     Whole,
     Word,
     fields_of,
@@ -101,6 +106,7 @@ _MIN_QUANTITY: Final = Amount("The smallest quantity of an order.", "1")
 _MAX_QUANTITY: Final = Amount("The largest quantity of an order.", "10000")
 _MIN_NOTIONAL: Final = Amount("The smallest price times quantity.", "10")
 _MAX_NOTIONAL: Final = Amount("The largest price times quantity.", "100000")
+_MAX_POSITION: Final = Amount("The largest position of an account, long or short, with its live orders.", "100")
 _PRICE_BAND: Final = Amount(
     "How far an order's price may be from the last trade, in percent. A trade outside the band starts an auction.",
     "5",
@@ -265,6 +271,7 @@ class AddInstrument(NamedTuple):
     cap_price: Annotated[Number, _CAP_PRICE, Added(4)] | None = None
     title: Annotated[str, TITLE, Added(4, "What it is, in words for people.")] | None = None
     self_trades: Annotated[SelfTrades, Word(SelfTrades), _SELF_TRADES] | None = None
+    max_position: Annotated[Number, _MAX_POSITION, Added(6)] | None = None
 
 
 class SetStatus(NamedTuple):
@@ -442,11 +449,14 @@ class SetSchedule(NamedTuple):
     not_after: Time | None = None
 
 
+_RESULT: Final = Amount("The result: a price from the floor to the cap.", "1", lowest=ANY_NUMBER)
+
+
 class Settle(NamedTuple):
-    """Ends a contract that is not open, and pays its holders. This cannot be undone."""
+    """Ends a contract that is not open, for good, and pays its holders."""
 
     symbol: Symbol
-    price: Annotated[Number, Amount("The result: a price from the floor to the cap.", "1", lowest=ANY_NUMBER)]
+    price: Annotated[Number, _RESULT]
     not_after: Time | None = None
 
 
@@ -462,6 +472,7 @@ class SetLimits(NamedTuple):
     market_protection: Annotated[Number, _MARKET_PROTECTION._replace(lowest=0)] | None = None
     max_open_orders: Index | None = None
     not_after: Time | None = None
+    max_position: Annotated[Number, _MAX_POSITION._replace(lowest=0), Added(6)] | None = None
 
 
 class ClearBook(NamedTuple):
@@ -481,6 +492,91 @@ class SetAccountLimits(NamedTuple):
     account: Account | None = None
     max_open_orders: Index | None = None
     allowance: Index | None = None
+    not_after: Time | None = None
+
+
+class AddQuestion(NamedTuple):
+    """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER."""
+
+    question: Question
+    title: Title
+    answers: Answers
+    quote_asset: Asset
+    maker_fee: Annotated[Number, _MAKER_FEE] | None = None
+    taker_fee: Annotated[Number, _TAKER_FEE] | None = None
+    fee_account: Account | None = None
+    self_trades: Annotated[SelfTrades, Word(SelfTrades), _SELF_TRADES._replace(level=6)] | None = None
+    max_position: Annotated[Number, _MAX_POSITION] | None = None
+    not_after: Time | None = None
+
+
+_VOID: Final = Added(6, "Instead of a winner: the answers share equally.")
+
+
+class SettleQuestion(NamedTuple):
+    """Ends the trading in all answers, and settles them. It has exactly one of `winner` and `void`."""
+
+    question: Question
+    winner: Answer | None = None
+    void: Annotated[bool, Flag(), _VOID] | None = None
+    not_after: Time | None = None
+
+
+_OF_TRADE: Final = Amount("As the trade has it.", "1", lowest=ANY_NUMBER)
+
+
+class CorrectTrade(NamedTuple):
+    """Takes a trade back, with both fees. The node that takes the command adds the trade's terms from its history."""
+
+    trade_id: OrderId
+    explanation: Explanation
+    not_after: Time | None = None
+    symbol: Symbol | None = None
+    trade_log_index: Index | None = None
+    trade_price: Annotated[Number, _OF_TRADE] | None = None
+    trade_quantity: Annotated[Number, _OF_TRADE._replace(lowest=1)] | None = None
+    taker_side: Side | None = None
+    auction: Annotated[bool, Flag(), Added(6)] | None = None
+    maker_account: Account | None = None
+    maker_order_id: OrderId | None = None
+    maker_client_order_id: ClientOrderId | None = None
+    maker_fee: Annotated[Number, _OF_TRADE] | None = None
+    taker_account: Account | None = None
+    taker_order_id: OrderId | None = None
+    taker_client_order_id: ClientOrderId | None = None
+    taker_fee: Annotated[Number, _OF_TRADE] | None = None
+
+
+class CorrectSettlement(NamedTuple):
+    """Gives a settled contract another result. Each position gets or pays the difference."""
+
+    symbol: Symbol
+    price: Annotated[Number, _RESULT]
+    explanation: Explanation
+    not_after: Time | None = None
+
+
+class CorrectQuestion(NamedTuple):
+    """Gives a question another result. It has exactly one of `winner` and `void`."""
+
+    question: Question
+    explanation: Explanation
+    winner: Answer | None = None
+    void: Annotated[bool, Flag(), _VOID] | None = None
+    not_after: Time | None = None
+
+
+class PayDividend(NamedTuple):
+    """Pays each account `amount` of `paid_asset` for each unit of `asset` that it has.
+
+    A repeated command with the same `asset` and `reference` counts once.
+    """
+
+    asset: Asset
+    amount: Annotated[Number, Amount("What one whole unit of the asset brings.", "0.50")]
+    paid_asset: Asset
+    from_account: Account
+    reference: Reference
     not_after: Time | None = None
 
 
@@ -520,6 +616,12 @@ Command = (
     | SetLimits
     | ClearBook
     | SetAccountLimits
+    | AddQuestion
+    | SettleQuestion
+    | CorrectTrade
+    | CorrectSettlement
+    | CorrectQuestion
+    | PayDividend
     | Malformed
 )
 
@@ -556,6 +658,7 @@ class Row(NamedTuple):
     """The kind of the event that refuses it."""
 
 
+_OF_ADJUSTMENT: Final = EventKind.ADJUSTMENT_REJECTED
 TABLE: Final = (
     Row(1, "new", NewOrder, 1, Role.TRADE, True, Route.SYMBOL, EventKind.ORDER_REJECTED),
     Row(2, "cancel", CancelOrder, 1, Role.TRADE, True, Route.ORDER, EventKind.CANCEL_REJECTED),
@@ -585,6 +688,12 @@ TABLE: Final = (
     Row(26, "set_limits", SetLimits, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.LIMITS_REJECTED),
     Row(27, "clear_book", ClearBook, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.CLEAR_REJECTED),
     Row(28, "set_account_limits", SetAccountLimits, 6, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
+    Row(29, "add_question", AddQuestion, 6, Role.ADMIN, True, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
+    Row(30, "settle_question", SettleQuestion, 6, Role.ADMIN, True, Route.CLUSTER, EventKind.SETTLE_REJECTED),
+    Row(31, "correct_trade", CorrectTrade, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(32, "correct_settlement", CorrectSettlement, 6, Role.ADMIN, False, Route.SYMBOL, _OF_ADJUSTMENT),
+    Row(33, "correct_question", CorrectQuestion, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -599,13 +708,22 @@ OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if ro
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1},
-    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5},
+    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
+    SetLimits: {9: 1, 10: 6},
+    CorrectTrade: {3: 1, len(CorrectTrade._fields): 1},
     AddNode: {6: 1, 7: SIGNING_LEVEL},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.
 
 In the shortest form, `not_after` is the last field.
 """
+
+
+OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
+    AddNode: ("signing_key",),
+    CorrectTrade: CorrectTrade._fields[3:],
+}
+"""The last fields of these commands. Only a node sets them, so no door may take them from a client."""
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:

@@ -23,6 +23,7 @@ from raftbook.vocabulary.command_bytes import (
 )
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
+    FIRST_LEVELS,
     FROZEN_FIELDS,
     CancelOrder,
     Command,
@@ -34,7 +35,6 @@ from raftbook.vocabulary.commands import (
     ReplaceOrder,
     Run,
     SessionRequest,
-    SetAccountLimits,
     SetLimits,
     SetSchedule,
     Settle,
@@ -45,6 +45,7 @@ from raftbook.vocabulary.types import (
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_LIST_ORDERS,
+    VENUE_LEVEL,
     IfReached,
     Number,
     OrderType,
@@ -238,7 +239,7 @@ def converted(command: Command) -> Command:
         result = fault_of_tail(result) or result
     elif kind is NewList:
         result = _with_converted_orders(result)
-    elif kind is SetSchedule or kind is SetLimits or kind is Settle or kind is SetAccountLimits:
+    elif kind is SetSchedule or kind is SetLimits or kind is Settle or FIRST_LEVELS.get(kind, 1) > VENUE_LEVEL:
         result = decode_command(encode_command(result))  # It checks the ranges.
     typed: Command = result
     return typed

@@ -25,6 +25,7 @@ from raftbook.vocabulary.fields import (
     ClientListId,
     ClientOrderId,
     Count,
+    Explanation,
     Fee,
     Index,
     Notional,
@@ -38,6 +39,7 @@ from raftbook.vocabulary.fields import (
 )
 from raftbook.vocabulary.records import (
     AccountRecord,
+    AdjustmentRecord,
     AssetRecord,
     Instrument,
     KeyRecord,
@@ -46,6 +48,7 @@ from raftbook.vocabulary.records import (
     SessionRecord,
 )
 from raftbook.vocabulary.types import (
+    Cause,
     EventKind,
     ListType,
     Number,
@@ -362,6 +365,8 @@ class ScheduleEvent(Struct, frozen=True, array_like=True, gc=False):
 class SettlementEvent(Struct, frozen=True, array_like=True, gc=False):
     """A contract was settled at `price`. Its holders are paid from this entry on.
 
+    The event comes again if a correction changes the price. The holders then get `money_moved` for the difference.
+
     With `duplicate`, the event answers a repeated command, and nothing changed.
     """
 
@@ -391,6 +396,61 @@ class PositionEvent(Struct, frozen=True, array_like=True, gc=False):
     asset: Asset
     amount: Number
     profit: Number
+
+
+class AdjustmentEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A correction was made, or a dividend was paid. What it has changed follows in further events.
+
+    With `duplicate`, the event answers a repeated command, and nothing changed.
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    adjustment: AdjustmentRecord
+    duplicate: bool = False
+
+
+class FillCorrection(Struct, frozen=True, array_like=True, gc=False):
+    """The account's side of a trade was taken back. `side` is the side that its order had. The order stays as it is."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    adjustment_id: Count
+    symbol: Symbol
+    trade_id: OrderId
+    account: Account
+    order_id: OrderId
+    client_order_id: ClientOrderId
+    side: Side
+    price: Number
+    quantity: Number
+    explanation: Explanation
+    is_maker: bool = False
+
+
+class MovementEvent(Struct, frozen=True, array_like=True, gc=False):
+    """An adjustment gave the account `amount` of the asset, or took it if that is negative. It is profit or loss.
+
+    A correction has an `explanation` and a `symbol`, and that of a trade a `trade_id`. `order_id` is the account's own
+    order, so the fee account has none. A dividend has its `reference`, and the `dividend_asset` on which it was paid.
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    adjustment_id: Count
+    cause: Cause
+    account: Account
+    asset: Asset
+    amount: Number
+    explanation: Explanation | None = None
+    symbol: Symbol | None = None
+    trade_id: OrderId | None = None
+    order_id: OrderId | None = None
+    dividend_asset: Asset | None = None
+    reference: Reference | None = None
 
 
 class BookCleared(Struct, frozen=True, array_like=True, gc=False):
@@ -445,6 +505,9 @@ class SessionReport(Struct, frozen=True, array_like=True, gc=False):
     | that of a Rejection           | `command` and `name` of the request; `reason`, `detail`, `order`, `duplicate` |
     | `mass_canceled`               | `command` and `name` of the request; `canceled_count`                         |
     | `session_changed`             | the `note` of a SessionRefusal                                                |
+    | `fill_corrected`              | `fill`, `name`, the CorrectTrade as `command`; `order` if it is still known   |
+
+    A `fill_corrected` has the `fill_event_number` of the trade, if a session of the account still keeps its report.
     """
 
     kind: EventKind
@@ -461,6 +524,7 @@ class SessionReport(Struct, frozen=True, array_like=True, gc=False):
     duplicate: bool = False
     canceled_count: Index | None = None
     note: str | None = None
+    fill_event_number: Annotated[Count, Added(6)] | None = None
 
 
 Event = (
@@ -485,6 +549,9 @@ Event = (
     | PositionEvent
     | BookCleared
     | AccountLimitsEvent
+    | AdjustmentEvent
+    | FillCorrection
+    | MovementEvent
 )
 
 
@@ -539,6 +606,10 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     BookCleared,
     Rejection,  # clear_rejected
     AccountLimitsEvent,  # account_limits_changed
+    AdjustmentEvent,  # adjustment_made
+    Rejection,  # adjustment_rejected
+    FillCorrection,
+    MovementEvent,  # money_moved
 )
 """By the number of the event's kind."""
 

@@ -39,6 +39,7 @@ from raftbook.vocabulary.types import (
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
+    MOST_ANSWERS,
     MOST_CANCEL_AFTER_S,
     MOST_LIST_ORDERS,
     NODE_ID_PATTERN,
@@ -240,6 +241,9 @@ _ORIGIN: Final = Text(ORIGIN_PATTERN, "1 to 64 of A-Z a-z 0-9 . _ : -", "n1.3")
 TITLE: Final = Text(
     TITLE_PATTERN, "1 to 200 bytes without control characters", "Will it rain on 1 May?", "title", most_bytes=200
 )
+_EXPLANATION: Final = TITLE._replace(example="The price was mistyped.", noun="explanation")
+_QUESTION: Final = _SYMBOL._replace(example="RACE", noun="name")
+ANSWER: Final = _SYMBOL._replace(example="ANN", noun="name")
 _TIME_ZONE: Final = Text(
     TIME_ZONE_PATTERN,
     "1 to 64 of A-Z a-z 0-9 _ + - /",
@@ -276,6 +280,9 @@ Decimals = Annotated[int, _DECIMALS, schema(_DECIMALS)]
 Time = Annotated[int, _TIME, schema(_TIME)]
 Timeout = Annotated[int, _TIMEOUT, schema(_TIMEOUT)]
 Title = Annotated[str, TITLE, schema(TITLE)]
+Explanation = Annotated[str, _EXPLANATION, schema(_EXPLANATION)]
+Question = Annotated[str, _QUESTION, schema(_QUESTION)]
+Answer = Annotated[str, ANSWER, schema(ANSWER)]
 TimeZone = Annotated[str, _TIME_ZONE, schema(_TIME_ZONE)]
 Duration = Annotated[int, DURATION, schema(DURATION)]
 
@@ -313,7 +320,9 @@ HOLIDAYS: Final = Items(Annotated[int, Meta(ge=0, le=LAST_DAY)], 64, "dates from
 """The log has each as the number of days since 1 January 1970."""
 PHASES: Final = Items(Phase, 16, "phases", '{"at": "09:00", "status": "trading"}')
 OFFSETS: Final = Items(Offset, 48, "offsets", '{"from_s": 1806195600, "offset_s": 7200}')
+ANSWERS: Final = Items(Annotated[str, Meta(pattern=rf"\A{SYMBOL_PATTERN.pattern}\Z")], MOST_ANSWERS, "names", '"ANN"')
 
+Answers = Annotated[tuple[str, ...], ANSWERS]
 Days = Annotated[tuple[Weekday, ...], DAYS]
 Holidays = Annotated[tuple[int, ...], HOLIDAYS]
 Phases = Annotated[tuple[Phase, ...], PHASES]

@@ -8,12 +8,14 @@ from raftbook.vocabulary.fields import (
     Account,
     Added,
     Address,
+    Answer,
     Asset,
     Bound,
     Count,
     Days,
     Decimals,
     Duration,
+    Explanation,
     Fee,
     Holidays,
     Index,
@@ -24,11 +26,14 @@ from raftbook.vocabulary.fields import (
     NodeId,
     Notional,
     Offsets,
+    OrderId,
     Origin,
     Percent,
     Phases,
     PublicKey,
     Quantity,
+    Question,
+    Reference,
     Symbol,
     TickSize,
     Time,
@@ -39,6 +44,7 @@ from raftbook.vocabulary.layouts import stored
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     AccountStatus,
+    AdjustmentType,
     FeeAsset,
     Number,
     Role,
@@ -60,7 +66,8 @@ class Instrument(NamedTuple):
     If its orders are backed by money, an instrument has both assets, both fees and the account that gets them.
     It has a `fee_asset` only if that is `received`.
 
-    A contract has a `floor_price` and a `cap_price` in the unit of `tick_size`, and no `base_asset`.
+    A contract has a `floor_price` and a `cap_price` in the unit of `tick_size`, and no `base_asset`. It has a
+    `question` if it is one of its answers. `max_position` has the unit of `lot_size`.
     """
 
     symbol: Symbol
@@ -86,6 +93,8 @@ class Instrument(NamedTuple):
     cap_price: Annotated[Bound, Added(4)] | None = None
     title: Annotated[Title, Added(4)] | None = None
     self_trades: Annotated[SelfTrades, Added(5)] | None = None
+    max_position: Annotated[Quantity, Added(6)] | None = None
+    question: Annotated[Question, Added(6)] | None = None
 
     @property
     def is_contract(self) -> bool:
@@ -112,6 +121,7 @@ class Instrument(NamedTuple):
             self.price_band,
             self.market_protection,
             self.max_open_orders,
+            self.max_position,
         )
 
 
@@ -246,6 +256,35 @@ class BalanceRecord(NamedTuple):
     free: Number
 
 
+class AdjustmentRecord(NamedTuple):
+    """A correction or a dividend, made at the log time `made_at` (ns). Ids count from 1.
+
+    | `adjustment_type` | fields that are set                                          |
+    |-------------------|--------------------------------------------------------------|
+    | `trade`           | `explanation`, `symbol`, `trade_id`, `price`, `quantity`     |
+    | `settlement`      | `explanation`, `symbol`, `price`, `former_price`             |
+    | `question`        | `explanation`, `question`; `winner` unless it is void        |
+    | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
+    """
+
+    adjustment_id: Count
+    adjustment_type: AdjustmentType
+    made_at: Time
+    explanation: Explanation | None = None
+    symbol: Symbol | None = None
+    trade_id: OrderId | None = None
+    price: Number | None = None
+    quantity: Number | None = None
+    former_price: Number | None = None
+    question: Question | None = None
+    winner: Answer | None = None
+    asset: Asset | None = None
+    amount: Number | None = None
+    paid_asset: Asset | None = None
+    from_account: Account | None = None
+    reference: Reference | None = None
+
+
 class SessionRecord(NamedTuple):
     """A FIX session. While it has a connection, `connected_at` is the node's origin, and `ticket` names the socket.
 
@@ -283,4 +322,5 @@ RECORDS: Final = (
     SessionRecord,
     Schedule,
     PositionRecord,
+    AdjustmentRecord,
 )

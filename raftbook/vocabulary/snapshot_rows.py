@@ -36,6 +36,7 @@ from raftbook.vocabulary.layouts import fault_of_stored, layout_of, stored
 from raftbook.vocabulary.records import (
     AccountLimits,
     AccountRecord,
+    AdjustmentRecord,
     AssetRecord,
     Halt,
     Instrument,
@@ -150,6 +151,7 @@ if TYPE_CHECKING:
     HaltRow: TypeAlias = Halt
     _AccountLimitsRow: TypeAlias = AccountLimits
     AssetRow: TypeAlias = Any
+    AdjustmentRow: TypeAlias = AdjustmentRecord
 else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
@@ -161,6 +163,9 @@ else:
     KeyRow, NodeRow, AccountRow = map(_tuple_row, (KeyRecord, NodeRecord, AccountRecord))
     ScheduleRow, HaltRow, _AccountLimitsRow = map(_tuple_row, (Schedule, Halt, AccountLimits))
     AssetRow = _tuple_row(AssetRecord, came_in=_AnyAmount)
+    AdjustmentRow = _tuple_row(
+        AdjustmentRecord, **dict.fromkeys(("price", "quantity", "former_price", "amount"), _DecimalNumber | None)
+    )
     _SessionFields, _Name = _tuple_row(SessionRecord), _checked(fields.ClientOrderId)
 
 
@@ -266,7 +271,8 @@ class VenueRow(NamedTuple):
     `positions` has a PositionRow for each account that has traded and was not paid yet, in the order of their first
     trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
 
-    `unfinished` is what feature level 5 has left to do (engine/trading/level5.py).
+    `unfinished` is what feature level 5 has left to do (engine/trading/level5.py). While a settlement can be
+    corrected, `correctable` has the log time until when, and the positions that were not zero.
     """
 
     schedule: ScheduleRow | None
@@ -276,6 +282,7 @@ class VenueRow(NamedTuple):
     positions: list[Any]
     halt: Annotated[HaltRow, Added(5)] | None = None
     unfinished: Annotated[tuple[bool, list[tuple[Positive, Reason]]], Added(5)] | None = None
+    correctable: Annotated[tuple[Natural, list[tuple[_Account, _AnyAmount]]], Added(6)] | None = None
 
 
 class BookRow(_Row):
@@ -396,6 +403,7 @@ class ExchangeRow(_Row):
     `nodes` are in the order in which their ids were first added. `old_invitations` has those whose nodes are no longer
     known, each with the log time since when, the oldest first. It is left out if there are none, and no field follows.
     `sessions` is the last session id, and a SessionRow for each session by id. It is left out if there never was one.
+    `adjustments` has an AdjustmentRow for each, by id. It is left out if there are none.
     """
 
     version: int
@@ -414,6 +422,7 @@ class ExchangeRow(_Row):
     old_invitations: Annotated[list[tuple[_Invitation, Natural]], Added(4)] | None = None
     sessions: Annotated[tuple[Positive, list[Any]], Added(4)] | None = None
     account_limits: Annotated[LimitsRow, Added(6)] | None = None
+    adjustments: Annotated[list[Any], Added(6)] | None = None
 
 
 class TradesRow(_Row):

@@ -148,6 +148,18 @@ WORK_LEVEL: Final = 5
 ACCOUNT_LIMITS_LEVEL: Final = 6
 """From this feature level on, a command always runs to its end, and accounts can have limits instead."""
 
+ADJUSTMENTS_LEVEL: Final = 6
+"""From this feature level on, the exchange has corrections, dividends, questions and limits on positions."""
+
+CORRECTABLE_NS: Final = 30 * 24 * 60 * 60 * 1_000_000_000
+"""A settlement can be corrected for this long."""
+
+WINNING_PRICE: Final = 100
+"""The result of the answer that wins a question, in units of its two decimals."""
+
+MOST_ANSWERS: Final = 64
+"""Of one question."""
+
 DEFAULT_MAX_OPEN_ORDERS: Final = 10_000
 DEFAULT_ALLOWANCE: Final = 10_000
 """The limits that a cluster gives its accounts, unless its configuration names others. The engine has no defaults."""
@@ -422,6 +434,24 @@ class TransferType(_LabelledEnum):
     TRANSFER = codes.TRANSFER
 
 
+class AdjustmentType(_LabelledEnum):
+    """A correction of a trade, of a settlement or of a question's result; or a dividend."""
+
+    TRADE = 1
+    SETTLEMENT = 2
+    QUESTION = 3
+    DIVIDEND = 4
+
+
+class Cause(_LabelledEnum):
+    """Why an adjustment has moved money."""
+
+    TRADE_CORRECTION = 1
+    FEE_CORRECTION = 2
+    SETTLEMENT_CORRECTION = 3
+    DIVIDEND = 4
+
+
 class Role(_LabelledEnum):
     """What an API key allows. Each role includes those before it."""
 
@@ -505,6 +535,11 @@ class EventKind(_LabelledEnum):
     BOOK_CLEARED = codes.BOOK_CLEARED
     CLEAR_REJECTED = codes.CLEAR_REJECTED
     ACCOUNT_LIMITS_CHANGED = codes.ACCOUNT_LIMITS_CHANGED
+    ADJUSTMENT_MADE = codes.ADJUSTMENT_MADE
+    """A correction was made, or a dividend was paid."""
+    ADJUSTMENT_REJECTED = codes.ADJUSTMENT_REJECTED
+    FILL_CORRECTED = codes.FILL_CORRECTED
+    MONEY_MOVED = codes.MONEY_MOVED
 
 
 class Reason(StrEnum):
@@ -563,6 +598,13 @@ class Reason(StrEnum):
     ALREADY_SETTLED = "already_settled"
     INSTRUMENT_ENDED = "instrument_ended"
     """Also cancels the orders of an instrument that ends."""
+    POSITION_LIMIT = "position_limit"
+    UNKNOWN_QUESTION = "unknown_question"
+    INVALID_QUESTION = "invalid_question"
+    UNKNOWN_TRADE = "unknown_trade"
+    NOT_SETTLED = "not_settled"
+    TOO_LATE_TO_CORRECT = "too_late_to_correct"
+    TOO_MANY_ADJUSTMENTS = "too_many_adjustments"
     # Refusals of the commands of sessions. Only nodes get them.
     UNKNOWN_SESSION = "unknown_session"
     STALE_CONNECTION = "stale_connection"

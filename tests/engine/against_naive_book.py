@@ -5,6 +5,7 @@
 Every second life has lists and conditional orders. With `--lists`, every life has them, and money.
 With `--sessions`, every life has them too, and most orders come through sessions.
 With `--venue`, every life has schedules and contracts.
+With `--adjustments`, every life has questions, corrections, dividends, limits on positions, and sessions.
 With `--tight`, the limits of work are so low that small books meet them, and many commands are drawn to meet them.
 The seed chooses the feature level of a life, unless `--level` names it. `upgrade` raises 5 to 6 while work is left.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
@@ -28,6 +29,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from raftbook.engine import ClearBook, Number, RaiseLevel, Settle
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import NEWEST_LEVEL, WorkLimits
+from tests.engine.adjustment_flow import AdjustmentFlow
 from tests.engine.dense_flow import SYMBOLS, DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
 from tests.engine.limit_flow import LimitFlow
@@ -182,6 +184,33 @@ def live_at_a_venue(
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
+def live_with_adjustments(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
+    """As `live_with_sessions`, with questions, corrections and dividends. Every second life goes through bytes."""
+    flow, money = ListFlow(Random(seed)), ListMoneyFlow(Random(f"money of {seed}"), MONEY_SHARE / 3, 1)
+    sessions, adjustments = SessionFlow(Random(f"sessions of {seed}")), AdjustmentFlow(Random(f"adjustments of {seed}"))
+    work = _work(seed, tight, level or str(NEWEST_LEVEL))
+    kept = 1 if seed % 4 == 0 else flow.closed_orders_kept
+    both, now = SideBySide(kept, through_bytes=seed % 2 == 1, limits=work.limits), flow.first_moment
+    both.apply(now, (*money.begin(flow.instruments()), *sessions.begin()))
+    both.apply(now, [RaiseLevel(work.level)])
+    while both.next_sequence <= 2 * COMMANDS_PER_LIFE:
+        now += flow.elapsed(now) + adjustments.elapsed()
+        live = [order for order in both.live_orders if order.symbol in SYMBOLS]
+        commands = flow.commands(now, live, {symbol: both.exchange.statuses[symbol] for symbol in SYMBOLS})
+        commands = (*commands, *money.commands(now), *adjustments.commands(both.exchange))
+        both.apply(now, sessions.around(now, commands, both.exchange.sessions))
+        if both.exchange.log_index % (2 * entries_per_check) == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+        if both.exchange.log_index % (8 * entries_per_check) == 0:
+            both.restore()
+    both.restore()
+    both.assert_equal_state()
+    return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
 def _work(seed: int, tight: bool, level: str | None) -> Work:
     level = level or LEVELS[seed % len(LEVELS)]
     numbers = Random(f"limits of {seed}")
@@ -230,12 +259,14 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--lists", action="store_true", help="every life has lists and money")
     parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
     parser.add_argument("--venue", action="store_true", help="every life has schedules and contracts")
+    parser.add_argument("--adjustments", action="store_true", help="every life has corrections and dividends")
     parser.add_argument("--tight", action="store_true", help="the limits of work are low")
     parser.add_argument("--level", choices=sorted(set(LEVELS)), help="the feature level of every life")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
     options = parser.parse_args(arguments)
     kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
     kind = live_at_a_venue if options.venue else kind
+    kind = live_with_adjustments if options.adjustments else kind
     life = partial(kind, tight=options.tight, level=options.level, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
@@ -257,6 +288,7 @@ def main(arguments: Sequence[str]) -> int:
                 again += " --tight" if options.tight else ""
                 again += f" --level {options.level}" if options.level else ""
                 again += " --venue" if options.venue else ""
+                again += " --adjustments" if options.adjustments else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from raftbook.engine import ClearBook, RaiseLevel
 from raftbook.vocabulary import encode_entry, split_entry
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
+from tests.engine.adjustment_flow import AdjustmentFlow
+from tests.engine.dense_flow import SYMBOLS
 from tests.engine.determinism import ORIGIN, Log, raw_entry, state_machine
 from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
@@ -110,6 +112,22 @@ def limits_log() -> Log:
     return writer.log("limits")
 
 
+def adjustments_log() -> Log:
+    """Questions, corrections, dividends and limits on positions. Most orders come through sessions."""
+    flow, money = ListFlow(Random(1)), ListMoneyFlow(Random(1), 0.05, 1)
+    sessions, adjustments = SessionFlow(Random(1)), AdjustmentFlow(Random(1))
+    now = flow.first_moment
+    writer = Writer(flow.closed_orders_kept, now)
+    writer.write(now, (*money.begin(flow.instruments()), *sessions.begin()))
+    exchange = writer.exchange
+    while writer.count < 2 * COMMANDS:
+        now += flow.elapsed(now) + adjustments.elapsed()
+        live = [order for order in exchange.orders() if order.symbol in SYMBOLS]
+        commands = flow.commands(now, live, {symbol: exchange.statuses[symbol] for symbol in SYMBOLS})
+        writer.write(now, sessions.around(now, (*commands, *adjustments.commands(exchange)), exchange.sessions))
+    return writer.log("adjustments")
+
+
 def upgrade_log() -> Log:
     """Leaves level 5 with expired orders, with orders that a block has left over, and in a cascade of stops."""
     writer = Writer(CLOSED_ORDERS_KEPT, 1, level=5)
@@ -127,4 +145,4 @@ def upgrade_log() -> Log:
 
 
 def drawn_logs() -> list[Log]:
-    return [sessions_log(), venue_log(), work_log(), limits_log(), upgrade_log()]
+    return [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log()]

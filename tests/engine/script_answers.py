@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from raftbook.engine import (
     AccountEvent,
     AccountLimitsEvent,
+    AdjustmentEvent,
     AssetEvent,
     AuctionEvent,
     BalanceRecord,
@@ -15,12 +16,14 @@ from raftbook.engine import (
     Exchange,
     Execution,
     FeesEvent,
+    FillCorrection,
     Instrument,
     InstrumentEvent,
     KeyEvent,
     KeyRecord,
     LevelEvent,
     MassCanceled,
+    MovementEvent,
     NodeEvent,
     NodeRecord,
     Number,
@@ -102,8 +105,6 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(str(event.level))
         case NodeEvent():
             words.append(_render_node(event.node))
-        case AssetEvent() | TransferEvent() | FeesEvent() | AccountEvent():
-            words += _words_of_money(event)
         case AccountLimitsEvent():
             words.append(f"{event.account or 'venue'}: {event.max_open_orders} orders, allowance {event.allowance}")
         case SessionEvent():
@@ -112,6 +113,8 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(event.reason.value)
         case Ticked():
             words.append(f"at {render_time(event.timestamp)}")
+        case _:
+            words += _words_of_money(event)
     return " ".join(words)
 
 
@@ -128,9 +131,24 @@ def _words_of_venue(exchange: Exchange, event: ScheduleEvent | SettlementEvent |
     return words
 
 
-def _words_of_money(event: AssetEvent | TransferEvent | FeesEvent | AccountEvent) -> list[str]:
+def _words_of_adjustment(event: AdjustmentEvent | FillCorrection | MovementEvent) -> list[str]:
+    if isinstance(event, FillCorrection):
+        fill = f"{event.side.label} {_amount(event.quantity)} {event.symbol} @ {_amount(event.price)}"
+        return [f"trade {event.trade_id}: {event.account} {event.client_order_id} {fill}"]
+    if isinstance(event, MovementEvent):
+        about = [f"in {event.symbol}"] if event.symbol else [f"on {event.dividend_asset}"]
+        return [f"{event.cause.label}: {event.account} {_amount(event.amount)} {event.asset}", *about]
+    adjustment_id, adjustment_type, _, *values = event.adjustment
+    named = zip(event.adjustment._fields[3:], values, strict=True)
+    terms = [f"{name}={_of_tail(value)}" for name, value in named if value is not None]
+    return [*["duplicate"] * event.duplicate, f"{adjustment_id}: {adjustment_type.label}", *terms]
+
+
+def _words_of_money(event: Event) -> list[str]:
     words: list[str] = []
     match event:
+        case AdjustmentEvent() | FillCorrection() | MovementEvent():
+            words += _words_of_adjustment(event)
         case AssetEvent():
             words.append(f"{event.asset.asset} with {event.asset.decimals} decimals")
         case TransferEvent():
@@ -325,6 +343,7 @@ def _limits(instrument: Instrument) -> list[str]:
         "price_band": PERCENT_DECIMALS,
         "market_protection": PERCENT_DECIMALS,
         "max_open_orders": 0,
+        "max_position": instrument.quantity_decimals,
     }
     limits = [
         f"{name}={_decimal_text(getattr(instrument, name), places)}"

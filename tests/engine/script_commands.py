@@ -12,11 +12,15 @@ from raftbook.engine import (
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     CancelOrder,
     ClearBook,
     Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     CreateKey,
     Deposit,
     FeeAsset,
@@ -26,6 +30,7 @@ from raftbook.engine import (
     NewOrder,
     Number,
     OrderType,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -41,6 +46,7 @@ from raftbook.engine import (
     SetLimits,
     SetStatus,
     Settle,
+    SettleQuestion,
     Side,
     Tick,
     TimeInForce,
@@ -147,8 +153,11 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
         case ["settle", symbol, price]:
             return Settle(symbol, _number(price), not_after)
         case ["limits", symbol]:
-            numbers = [_optional(named, name, _number) for name in SetLimits._fields[1:-2]]
-            return SetLimits(symbol, *numbers, _optional(named, "max_open_orders", int), not_after)
+            numbers = [_optional(named, name, _number) for name in SetLimits._fields[1:-3]]
+            orders, position = _optional(named, "max_open_orders", int), _optional(named, "max_position", _number)
+            return SetLimits(symbol, *numbers, orders, not_after, position)
+        case ["question" | "correct" | "dividend", *_]:
+            return _adjustment(plain, named)._replace(not_after=not_after)
         case ["account_limits", *accounts]:
             [account] = accounts or [None]
             orders, allowance = _optional(named, "max_open_orders", int), _optional(named, "allowance", int)
@@ -219,6 +228,29 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
     raise ValueError(f"no command: {' '.join(plain)}")
 
 
+def _adjustment(plain: list[str], named: dict[str, str]) -> Command:
+    why = named.pop("why", "mistake") if plain[0] == "correct" else None
+    match plain:
+        case ["question", name, "answers", *answers]:
+            fee, most = _optional(named, "taker", _number), _optional(named, "max_position", _number)
+            return AddQuestion(name, "Who?", tuple(answers), named.pop("quote"), taker_fee=fee, max_position=most)
+        case ["question", name, "won_by", winner]:
+            return SettleQuestion(name, winner)
+        case ["question", name, "void"]:
+            return SettleQuestion(name, void=True)
+        case ["correct", "trade", trade_id]:
+            return CorrectTrade(int(trade_id), why)
+        case ["correct", name, "won_by", winner]:
+            return CorrectQuestion(name, why, winner)
+        case ["correct", name, "void"]:
+            return CorrectQuestion(name, why, void=True)
+        case ["correct", symbol, price]:
+            return CorrectSettlement(symbol, _number(price), why)
+        case ["dividend", asset, amount, paid_asset, "from", account]:
+            return PayDividend(asset, _number(amount), paid_asset, account, named.pop("ref"))
+    raise ValueError(f"no command: {' '.join(plain)}")
+
+
 def _add_instrument(symbol: str, named: dict[str, str], not_after: int | None) -> AddInstrument:
     return AddInstrument(
         symbol,
@@ -245,6 +277,7 @@ def _add_instrument(symbol: str, named: dict[str, str], not_after: int | None) -
         _optional(named, "cap", _number),
         named.pop("title", None),
         _optional(named, "self_trades", lambda word: SelfTrades[word.upper()]),
+        _optional(named, "max_position", _number),
     )
 
 

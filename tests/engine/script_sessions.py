@@ -91,6 +91,7 @@ def _render_report(report: SessionReport) -> str:
     if report.fill is not None:
         words.append(f"{report.fill.quantity} @ {report.fill.price} as {'maker' if report.fill.is_maker else 'taker'}")
         words += [] if report.fill.fee is None else [f"for a fee of {report.fill.fee.mantissa}"]
+    words += [f"of event {report.fill_event_number}"] if report.fill_event_number else []
     if (order := report.order) is not None:
         amounts = f"filled {order.filled_quantity}, leaves {order.leaves_quantity}"
         words.append(f"[#{order.order_id} {amounts}, {order.status.label}]")

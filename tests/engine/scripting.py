@@ -35,6 +35,11 @@
     steps ACME 3                                        shows the next three steps of its schedule
     settle RAIN 1                                       a contract is an instrument with quote=USD floor=0 cap=1
     positions                                           shows all of them
+    question RACE answers ANN BEN quote=USD             [taker=…] [max_position=…]
+    question RACE won_by ANN                            or `void`
+    correct trade 1 [why=mistyped]                      the script adds the terms of the trade, as a node does
+    correct RAIN 0                                      or `correct RACE won_by BEN`, or `correct RACE void`
+    dividend GOLD 0.50 USD from bank ref=q1
     limits ACME max_quantity=5 price_band=0
     clear ACME                                          cancels all its orders
     level 2                                             raises the feature level
@@ -44,6 +49,7 @@
     fill_book 34 alice sell 1 ACME @ 1                  so many such orders; no answer
     fill_nodes                                          adds nodes until there are as many as there may be; no answer
     fill_transfers 47                                   so many deposits of 1 USD, to as many accounts; no answer
+    fill_dividends 49                                   so many dividends on USD; no answer
     fill_sessions alice                                 as many sessions as an account may have; no answer
     tick
     malformed no such bytes
@@ -64,7 +70,17 @@ from __future__ import annotations
 
 from itertools import islice
 
-from raftbook.engine import Entry, Exchange, Execution, Rejection, Run, SessionRejection
+from raftbook.engine import (
+    CorrectTrade,
+    Entry,
+    Exchange,
+    Execution,
+    Rejection,
+    Run,
+    SessionRejection,
+    Trade,
+    with_trade,
+)
 from raftbook.vocabulary.types import DAY_NS, LIVE_STATUSES, MOST_NODES, MOST_SESSIONS_OF_ACCOUNT, NO_ORIGIN, WorkLimits
 from tests.engine.script_answers import (
     render_balances,
@@ -148,6 +164,9 @@ class Session:
                 accounts = range(self.submitted, self.submitted + int(count))
                 self.apply([parse_command(f"filler-{number} deposits 1 USD ref=f") for number in accounts])
                 return []
+            case ["fill_dividends", count]:
+                self.apply([parse_command(f"dividend USD 1 USD from bank ref={one}") for one in range(int(count))])
+                return []
             case ["fill_sessions", account]:
                 self.apply([parse_logged(f"logon {account}@{one} seen=0") for one in range(MOST_SESSIONS_OF_ACCOUNT)])
                 return []
@@ -180,7 +199,7 @@ class Session:
 
     def apply(self, commands) -> list[str]:
         """The commands as one entry of the log."""
-        runs = (Run("script", self.submitted + 1, tuple(commands)),) if commands else ()
+        runs = (Run("script", self.submitted + 1, tuple(map(self.completed, commands))),) if commands else ()
         self.submitted += len(commands)
         executions = self.apply_entry(self.exchange.log_index + 1, Entry(self.time, runs))
         self.exchange.check()
@@ -193,6 +212,14 @@ class Session:
             refused = any(isinstance(event, Rejection | SessionRejection) for event in execution.events)
             assert execution.accepted is not refused
         return [line for execution in executions for line in render_execution(self.exchange, execution)]
+
+    def completed(self, command):
+        """A correction gets the terms of its trade."""
+        if isinstance(command, CorrectTrade):
+            for event in (event for execution in self.executions for event in execution.events):
+                if isinstance(event, Trade) and event.trade_id == command.trade_id:
+                    return with_trade(command, event, self.exchange.instruments[event.symbol])
+        return command
 
     def apply_entry(self, log_index: int, entry: Entry) -> list[Execution]:
         return self.exchange.apply(log_index, entry)

@@ -151,6 +151,7 @@ class SideBySide:
             for account in contract.positions
         ]
         _assert_equal("positions", exchange.positions(), sorted(positions))
+        _assert_equal("adjustments", exchange.adjustments.records, naive.adjustments.records)
         _assert_equal("accounts", exchange.accounts, naive.accounts)
         _assert_equal("orders", exchange.orders(open_only=False), naive.all_orders(open_only=False))
         assert_equal_sessions(exchange, naive)

@@ -47,7 +47,15 @@ from raftbook.engine import (
 )
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.types import DAY_NS
-from tests.engine.against_naive_book import COMMANDS_PER_LIFE, UPGRADE, live, live_at_a_venue, live_with_sessions
+from tests.engine.adjustment_flow import OF_ADJUSTMENTS
+from tests.engine.against_naive_book import (
+    COMMANDS_PER_LIFE,
+    UPGRADE,
+    live,
+    live_at_a_venue,
+    live_with_adjustments,
+    live_with_sessions,
+)
 from tests.engine.limit_flow import OF_AN_UPGRADE, OF_LEVEL_5, OF_LIMITS
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.session_flow import OF_SESSIONS
@@ -184,7 +192,7 @@ bad_instruments = st.builds(
     perhaps(st.sampled_from((Number(1, 0), Number(1, 2), Number(1, 3), Number(10_000, 0), Number(10_001, 0)))),
     perhaps(st.sampled_from((1, 0, -1))),
     modes,
-    **dict.fromkeys(("floor_price", "cap_price", "title", "self_trades"), st.none()),
+    **dict.fromkeys(("floor_price", "cap_price", "title", "self_trades", "max_position"), st.none()),
 )
 # Every field is given: `builds` invents values for the fields of a NamedTuple that are not, even those with a default.
 ticks_of_the_clock = st.builds(Tick, perhaps(st.integers(0, 9)))
@@ -337,6 +345,10 @@ def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_
     assert live_at_a_venue(seed).reached["schedule_changed"]
 
 
+def test_both_make_the_same_corrections_and_pay_the_same_dividends():
+    assert live_with_adjustments(1).reached["fill_corrected"]
+
+
 KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue)
 
 
@@ -406,11 +418,12 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
     reached += sum((live_at_a_venue(seed).reached for seed in range(1, 13)), Counter())
+    reached += sum((live_with_adjustments(seed).reached for seed in range(2, 9)), Counter())
     reached += live(1, tight=True, level="5").reached
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []
-    assert [name for name in (*OF_LEVEL_4, *OF_SESSIONS, *OF_THE_VENUE) if reached[name] < 3] == []
+    assert [name for name in (*OF_LEVEL_4, *OF_SESSIONS, *OF_THE_VENUE, *OF_ADJUSTMENTS) if reached[name] < 3] == []
 
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))

@@ -11,17 +11,22 @@ from raftbook.engine import (
     AccountStatus,
     AddAsset,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     CancelOrder,
     ClearBook,
     Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     Deposit,
     Entry,
     ListType,
     Malformed,
     NewList,
     Number,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     Reason,
@@ -39,6 +44,7 @@ from raftbook.engine import (
     SetSchedule,
     SetStatus,
     Settle,
+    SettleQuestion,
     Side,
     Tick,
     TradingStatus,
@@ -54,7 +60,14 @@ LIST = NewList(
     "ACME", "alice", "l", ListType.OTO, (limit("alice", "e", Side.BUY, 99, 1), limit("alice", "x", Side.SELL, 101, 1))
 )
 
+TAKEN_BACK = CorrectTrade(1, "why", None, "USED", 1, ONE, ONE, Side.SELL, None, "carol", 2, "c1", None, "dave", 3, "d1")
 COMMANDS = (
+    AddQuestion("POLL", "Who?", ("ANN", "BEN"), "USD"),
+    SettleQuestion("RACE", "ANN"),
+    TAKEN_BACK,
+    CorrectSettlement("SNOW", Number(0, 0), "why"),
+    CorrectQuestion("CUP", "why", "ANN"),
+    PayDividend("SHARE", ONE, "USD", "alice", "q1"),
     LIST,
     limit("alice", "a2", Side.BUY, 100, 5),
     CancelOrder("alice", None, "a1"),
@@ -118,6 +131,12 @@ REFUSED = (
     (Settle("RAIN", Number(2, 0)), Reason.PRICE_OUTSIDE_RANGE),
     (SetLimits("ACME"), Reason.INVALID_INSTRUMENT),
     (ClearBook("RAIN"), Reason.INSTRUMENT_ENDED),
+    (AddQuestion("RACE", "Who?", ("ANN", "BEN"), "USD"), Reason.INSTRUMENT_EXISTS),
+    (SettleQuestion("RACE", "EVE"), Reason.INVALID_QUESTION),
+    (TAKEN_BACK._replace(trade_id=2), Reason.UNKNOWN_TRADE),
+    (CorrectSettlement("RAIN", ONE, "why"), Reason.NOT_SETTLED),
+    (CorrectQuestion("RACE", "why", "ANN"), Reason.NOT_SETTLED),
+    (PayDividend("USD", ONE, "USD", "bob", "q1"), Reason.INSUFFICIENT_FUNDS),
     (Malformed("no such bytes"), Reason.MALFORMED),
 )
 
@@ -140,6 +159,14 @@ def exchange_now():
         ACME._replace(symbol="PAID", base_asset="SHARE", quote_asset="USD"),
         ACME._replace(symbol="RAIN", quote_asset="USD", floor_price=Number(0, 0), cap_price=ONE),
         SetStatus("RAIN", TradingStatus.ENDED),
+        ACME._replace(symbol="SNOW", quote_asset="USD", floor_price=Number(0, 0), cap_price=ONE),
+        SetStatus("SNOW", TradingStatus.ENDED),
+        Settle("SNOW", ONE),
+        *(AddQuestion(name, "Who?", ("ANN", "BEN"), "USD") for name in ("RACE", "CUP")),
+        SettleQuestion("CUP", "BEN"),
+        ACME._replace(symbol="USED"),
+        limit("carol", "c1", Side.BUY, 100, 1)._replace(symbol="USED"),
+        limit("dave", "d1", Side.SELL, 100, 1)._replace(symbol="USED"),
     )
     exchange.apply(2, Entry(NOW, ()))
     return exchange

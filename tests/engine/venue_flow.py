@@ -231,7 +231,7 @@ class VenueFlow(ListFlow):
     def _limits(self, symbol: str) -> SetLimits:
         """Those of another instrument, or none."""
         other, zero = self._instrument(SYMBOLS[0])._replace(max_notional=Number(400, 0)), Number(0, 0)
-        names = self.numbers.sample(SetLimits._fields[1:-1], self.numbers.choice((0, 1, 2, 4)))
+        names = self.numbers.sample(SetLimits._fields[1:-2], self.numbers.choice((0, 1, 2, 4)))
         limits = {name: getattr(other, name) or (0 if name == "max_open_orders" else zero) for name in names}
         if self.character not in ("ordinary", "short memory", "low prices") and "max_notional" in limits:
             limits["max_notional"] = zero

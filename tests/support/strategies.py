@@ -9,19 +9,25 @@ from hypothesis import strategies as st
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
+    OF_NODES,
     TAIL,
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     CancelAfter,
     CancelAll,
     CancelOrder,
     ClearBook,
     Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
     CreateKey,
     Deposit,
     NewList,
     NewOrder,
+    PayDividend,
     PromoteNode,
     RaiseLevel,
     RemoveNode,
@@ -35,6 +41,7 @@ from raftbook.vocabulary.commands import (
     SetSchedule,
     SetStatus,
     Settle,
+    SettleQuestion,
     Tick,
     Transfer,
     Uncross,
@@ -172,6 +179,7 @@ replace_orders = with_any_of(
     display_quantity=optional_numbers | st.just(Number(0, 0)),
     expire_time=optional_times,
 )
+titles = st.text(st.characters(exclude_categories=("Cc", "Cs")), min_size=1, max_size=50)
 new_instruments = with_any_of(
     built(
         AddInstrument,
@@ -198,9 +206,10 @@ new_instruments = with_any_of(
     max_notional=optional_numbers,
     fee_asset=st.none() | st.sampled_from(FeeAsset),
     self_trades=st.none() | st.sampled_from(SelfTrades),
+    max_position=optional_numbers,
     floor_price=st.none() | any_numbers,
     cap_price=st.none() | any_numbers,
-    title=st.none() | st.text(st.characters(exclude_categories=("Cc", "Cs")), min_size=1, max_size=50),
+    title=st.none() | titles,
 )
 
 
@@ -210,6 +219,7 @@ def some(items):
 
 durations = st.none() | st.integers(1, DAY_S)
 statuses_of_phases = st.sampled_from(PHASE_STATUS.members)
+limits = st.none() | numbers_from_zero
 of_the_venue: st.SearchStrategy[Command] = st.one_of(
     built(
         SetSchedule,
@@ -224,8 +234,30 @@ of_the_venue: st.SearchStrategy[Command] = st.one_of(
         not_after,
     ),
     built(Settle, symbols, any_numbers, not_after),
-    built(SetLimits, symbols, *[st.none() | numbers_from_zero] * 6, st.none() | st.integers(0, 9), not_after),
+    built(SetLimits, symbols, *[limits] * 6, st.none() | st.integers(0, 9), not_after, limits),
     built(ClearBook, symbols, not_after),
+)
+results = st.none() | symbols, st.none() | st.just(True)
+terms_of_questions = st.none() | any_numbers, limits, st.none() | identifiers, st.none() | st.sampled_from(SelfTrades)
+side_of_trade = identifiers, positive_integers, identifiers, st.none() | any_numbers
+terms_of_trade = symbols, positive_integers, any_numbers, numbers, st.sampled_from(Side), st.none() | st.just(True)
+of_adjustments: st.SearchStrategy[Command] = st.one_of(
+    built(
+        AddQuestion,
+        symbols,
+        titles,
+        st.lists(symbols, min_size=1, max_size=3).map(tuple),
+        symbols,
+        *terms_of_questions,
+        optional_numbers,
+        not_after,
+    ),
+    built(SettleQuestion, symbols, *results, not_after),
+    built(CorrectTrade, positive_integers, titles, not_after, *terms_of_trade, *side_of_trade * 2),
+    built(CorrectTrade, positive_integers, titles, not_after, *[st.none()] * len(OF_NODES[CorrectTrade])),
+    built(CorrectSettlement, symbols, any_numbers, titles, not_after),
+    built(CorrectQuestion, symbols, titles, *results, not_after),
+    built(PayDividend, symbols, numbers, symbols, identifiers, identifiers, not_after),
 )
 key_ids = st.from_regex(r"[a-z0-9]{8,32}", fullmatch=True)
 public_keys = st.binary(min_size=32, max_size=32).map(lambda raw: urlsafe_b64encode(raw).decode().rstrip("="))
@@ -282,6 +314,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     built(SetAccountLimits, st.none() | identifiers, account_limits, account_limits, not_after),
     of_money,
     of_the_venue,
+    of_adjustments,
 )
 
 timestamps = st.just(0) | positive_integers

@@ -57,6 +57,11 @@ class Exposure:
 NO_EXPOSURE: Final = Exposure(0, 0, 0, 0)
 
 
+def _closed(before: int, bought: int) -> int:
+    """How much of a position a trade closes."""
+    return min(abs(bought), abs(before)) if bought * before < 0 else 0
+
+
 @final
 class Position:
     """`quantity` is what the account has bought less what it has sold. `exposure` is that of all its live orders.
@@ -80,16 +85,21 @@ class Position:
 class Contract:
     """`positions` has each account that has traded or has live orders. `holders` are those that have traded, in the
     order of their first trades. `open_interest` is the sum of the long positions.
+
+    A settlement can be corrected up to the log time `correctable_until`. For that, `settled_positions` has the account
+    and the quantity of each position that was not zero. After that time, neither is part of the state.
     """
 
     __slots__ = (
         "_divisor",
         "_factor",
         "collateral",
+        "correctable_until",
         "floor",
         "holders",
         "open_interest",
         "positions",
+        "settled_positions",
         "settlement_price",
         "width",
     )
@@ -104,6 +114,11 @@ class Contract:
         self.open_interest = 0
         self.collateral = 0
         self.settlement_price: int | None = None
+        self.correctable_until: int = NONE
+        self.settled_positions: list[tuple[str, int]] = []
+
+    def is_correctable(self, time: int) -> bool:
+        return time <= self.correctable_until
 
     def allows(self, price: int, takes_bounds: bool) -> bool:
         """Whether the price is between floor and cap. With `takes_bounds`, these two count."""
@@ -149,16 +164,19 @@ class Contract:
         if not position.has_traded and position.exposure.is_empty:
             del self.positions[position.account]
 
+    def paid_in(self, before: int, bought: int, price: int) -> int:
+        """What one side of a trade adds to the collateral, if its position was `before`."""
+        return self.value(bought, price) - self.amount(self.width, _closed(before, bought))
+
     def trade(self, position: Position, bought: int, price: int, fee: int) -> int:
         """One side of a trade. `bought` is negative for the seller. Returns how much of the position it closed."""
         before = position.quantity
-        closed = min(abs(bought), abs(before)) if bought * before < 0 else 0
-        paid_in = self.value(bought, price) - self.amount(self.width, closed)
+        paid_in = self.paid_in(before, bought, price)
         self.collateral += paid_in
         paid = paid_in + fee
         position.balance.amount -= paid
         self.set_position(position, before + bought, capped(position.paid + paid))
-        return closed
+        return _closed(before, bought)
 
     def set_position(self, position: Position, quantity: int, paid: int) -> None:
         if not position.has_traded:

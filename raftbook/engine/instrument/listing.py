@@ -58,6 +58,8 @@ class Settlement:
     trade cost. `maker_closed` and `taker_closed` are the quantities of positions that it closed.
 
     A `contract` has no base asset. Its sells hold the quote asset too, so that stands in for it.
+
+    Other instruments count the live orders of each account in `exposures`, once they have had a `max_position`.
     """
 
     __slots__ = (
@@ -67,6 +69,7 @@ class Settlement:
         "base_decimals",
         "base_fee_balance",
         "contract",
+        "exposures",
         "fee_balance",
         "fees",
         "maker_closed",
@@ -93,6 +96,9 @@ class Settlement:
         if contract is None and instrument.is_contract:
             contract = Contract(instrument, quote.decimals)
         self.contract: Contract | None = contract
+        self.exposures: dict[str, Exposure] | None = None if before is None else before.exposures
+        if self.exposures is None and contract is None and instrument.max_position is not None:
+            self.exposures = {}
         self.base_asset = base.asset
         self.quote_asset = quote.asset
         self.base_decimals: i64 = base.decimals
@@ -142,12 +148,11 @@ class Settlement:
         leaves: int = entry.leaves
         highest: int = max(0, entry.fees.highest)
         if entry.side == BUY:
-            factor: int = self._base_factor
-            divisor: int = self._base_divisor
-            brought = leaves * factor // divisor
+            brought = self.base_units(leaves)
             return brought - brought * highest // MOST_FEE if self.pays_in_base(BUY) else brought
         price: int = max(0, entry.price)
-        factor, divisor = self.quote_factor, self.quote_divisor
+        factor: int = self.quote_factor
+        divisor: int = self.quote_divisor
         brought = price * leaves * factor // divisor
         return brought - brought * highest // MOST_FEE
 
@@ -162,6 +167,12 @@ class Settlement:
         factor: int = self._base_factor
         divisor: int = self._base_divisor
         return base_amount * divisor // factor
+
+    def base_units(self, quantity: int) -> int:
+        """The amount of the base asset for a multiple of the lot. It may be negative, or beyond 64 bits."""
+        factor: int = self._base_factor
+        divisor: int = self._base_divisor
+        return quantity * factor // divisor
 
     def needed_by_list(self, side: i64, entry: Leg | None, others: list[Leg]) -> int:
         """What a list holds of the asset that orders of this side hold. `others` are its pair or its exits.
@@ -185,15 +196,17 @@ class Settlement:
         return _TOO_MUCH if needed == NONE else needed
 
     def exposure(self, entry: Leg | None, others: list[Leg]) -> Exposure:
-        """Of an order or a list in a contract. `others` are its pair or its exits: at most one of them can trade."""
-        contract = self.contract
-        assert contract is not None, "only orders in a contract have an exposure"
+        """Of an order or a list. `others` are its pair or its exits: at most one of them can trade."""
         total = NO_EXPOSURE
         for leg in others:
-            total = total.at_least(contract.exposure(leg.side, leg.price, leg.leaves, leg.fees.highest))
-        if entry is None:
-            return total
-        return total.plus(contract.exposure(entry.side, entry.price, entry.leaves, entry.fees.highest), 1)
+            total = total.at_least(self.exposure_of(leg))
+        return total if entry is None else total.plus(self.exposure_of(entry), 1)
+
+    def exposure_of(self, leg: Leg) -> Exposure:
+        """Outside contracts, it has no cost."""
+        if self.contract is not None:
+            return self.contract.exposure(leg.side, leg.price, leg.leaves, leg.fees.highest)
+        return Exposure(0, leg.leaves, 0, 0) if leg.side == BUY else Exposure(0, 0, 0, leg.leaves)
 
     def base_amount(self, quantity: i64) -> i64:
         return _amount(quantity, self._base_factor, self._base_divisor)

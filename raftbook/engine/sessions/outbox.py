@@ -11,11 +11,18 @@ from bisect import bisect_left
 from collections import deque
 from typing import TYPE_CHECKING, final
 
+from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import after_fields, decode_report, integer_at
 from raftbook.vocabulary.types import MOST_OWN_MESSAGES
 
 if TYPE_CHECKING:
     from raftbook.vocabulary.events import SessionReport
+
+
+def _log_index_of(report: bytes) -> int:
+    """It stands after the kind."""
+    log_index: int = integer_at(report, after_fields(report, 1, 1))
+    return log_index
 
 
 @final
@@ -112,6 +119,22 @@ class Outbox:
         else:
             return self.lost_below
         return min(number + self.first - report, self.limit) if report < self.first else self.lost_below
+
+    def event_of_fill(self, log_index: int, trade_id: int, is_maker: bool) -> int | None:
+        """The number of the trade's event, if this side's report is kept. O(log reports + reports of its entry)."""
+        reports = self._reports
+        at = bisect_left(reports, log_index, self._dropped, key=_log_index_of)
+        while at < len(reports) and _log_index_of(reports[at]) == log_index:
+            report = decode_report(reports[at])
+            fill = report.fill
+            if report.kind == TRADE and fill is not None and fill.trade_id == trade_id and fill.is_maker == is_maker:
+                return report.event_number
+            at += 1
+        return None
+
+    def may_have_dropped(self, log_index: int) -> bool:
+        """Whether a report of this entry may be among those that are no longer kept."""
+        return self.first > 1 and (self.count == 0 or _log_index_of(self.raw(self.first)) >= log_index)
 
     # What an operator reads.
 

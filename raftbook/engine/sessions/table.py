@@ -14,7 +14,16 @@ from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.engine.sessions.room import READ_AFTER_NS, Room
 from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
-from raftbook.vocabulary.codes import FILLED, MASS_CANCELED, NONE, ORDER_ACCEPTED, SESSION_CHANGED, TRADE
+from raftbook.vocabulary.codes import (
+    FILL_CORRECTED,
+    FILLED,
+    MASS_CANCELED,
+    NONE,
+    ORDER_ACCEPTED,
+    SESSION_CHANGED,
+    TRADE,
+)
+from raftbook.vocabulary.command_bytes import encode_command
 from raftbook.vocabulary.event_bytes import FALSE, NIL, SHORT_ARRAY, TRUE, encode_plain, write_integer, write_text_bytes
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
@@ -33,6 +42,8 @@ if TYPE_CHECKING:
     from raftbook.engine.state.event_writer import Journal
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.state import State
+    from raftbook.vocabulary.commands import CorrectTrade
+    from raftbook.vocabulary.events import Fill, FillCorrection
     from raftbook.vocabulary.records import SessionRecord
 
 _FIRST_FIELDS: Final = 5
@@ -314,6 +325,28 @@ class Sessions(Observer):
             count = min(canceled_count + (self.request.terms.canceled_before or 0), MAX_INTEGER)
             fields: list[object] = [self.request.name, None, None, None, self.request.command, None, False, count]
             self._deliver(journal, self.asker, self._write(journal, MASS_CANCELED, None, fields))
+
+    def fill_corrected(
+        self, journal: Journal, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
+    ) -> None:
+        """It goes to the drop copies, and to the session that keeps the fill, or else to all that may have had it."""
+        of_account, log_index = self.by_account.get(event.account, []), command.trade_log_index or 0
+        trading = [session for session in of_account if not session.is_drop_copy]
+        event_number: int | None = None
+        owners = [session for session in trading if session.outbox.may_have_dropped(log_index)]
+        for session in of_account:
+            found = session.outbox.event_of_fill(log_index, fill.trade_id, fill.is_maker)
+            event_number = found or event_number
+            if found is not None and not session.is_drop_copy:
+                owners = [session]
+        name = self.name_of(event.account, event.order_id) or event.client_order_id
+        fields: list[object] = [name, None, None, fill, encode_command(command)]
+        if event_number is not None:
+            fields += [None, False, None, None, event_number]
+        report = self._write(journal, FILL_CORRECTED, order, fields)
+        for session in of_account:
+            if session.is_drop_copy or session in owners:
+                self._deliver(journal, session, report)
 
     def add_note(self, journal: Journal, session: Session, note: str) -> None:
         """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""

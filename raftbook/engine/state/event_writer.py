@@ -11,6 +11,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, cast, final
 
 from librt.strings import BytesWriter, write_i64_le
+from msgspec.structs import astuple
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.order import Order
@@ -56,8 +57,8 @@ if TYPE_CHECKING:
     from raftbook.engine.instrument.listing import Fees, Listing, Settlement
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
-    from raftbook.vocabulary.commands import CancelAll
-    from raftbook.vocabulary.events import Indication
+    from raftbook.vocabulary.commands import CancelAll, CorrectTrade
+    from raftbook.vocabulary.events import Fill, FillCorrection, Indication
 
 TRADES_KEPT: Final = 1_000
 """The latest trades of each symbol that a book keeps."""
@@ -158,6 +159,11 @@ class Observer:
         raise NotImplementedError
 
     def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
+        raise NotImplementedError
+
+    def fill_corrected(
+        self, journal: Journal, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
+    ) -> None:
         raise NotImplementedError
 
 
@@ -558,6 +564,14 @@ class Journal:
         self.changed(MASS_CANCELED, *command[:3], canceled_count)
         if self.observer is not None:
             self.observer.mass_canceled(self, canceled_count)
+
+    def fill_corrected(
+        self, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
+    ) -> None:
+        """`order` is the order that had the fill, if it is still known."""
+        self._write(astuple(event))
+        if self.observer is not None:
+            self.observer.fill_corrected(self, event, fill, command, order)
 
     def status_changed(self, book: OrderBook, phase: i64, reason: Reason | None = None) -> None:
         """Change the status and tell it: the one place where it changes."""

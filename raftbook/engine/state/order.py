@@ -185,7 +185,8 @@ class Order:
 
     If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
     what it holds while it waits (settlement.py). In a contract, it has an `exposure` instead, and its position
-    holds. The orders of a list have neither, since their `order_list` does.
+    holds. The orders of a list have neither, since their `order_list` does. Where an instrument limits positions, an
+    order has both.
     """
 
     __slots__ = (
@@ -329,6 +330,10 @@ class Order:
         held = settlement.needed(self.side, self.price, self.leaves_quantity, fees)
         self.account.balance(settlement.asset_of(self.side)).held += held - self.held
         self.held = held
+        if settlement.exposures is not None:
+            exposure = settlement.exposure_of(self.leg())
+            self.account.expose(settlement, self.exposure, exposure)
+            self.exposure = exposure
 
     def release(self) -> None:
         """The order waits no more. O(1)."""
@@ -337,9 +342,9 @@ class Order:
         if self.exposure is not None:
             self.account.expose(settlement, self.exposure, NO_EXPOSURE)
             self.exposure = None
-            return
-        self.account.balance(settlement.asset_of(self.side)).held -= self.held
-        self.held = 0
+        if self.held != 0:
+            self.account.balance(settlement.asset_of(self.side)).held -= self.held
+            self.held = 0
 
     def notional_fits(self) -> bool:
         """Whether the notional fits 64 bits if all that is left trades at the order's own price."""
@@ -532,12 +537,14 @@ class OrderList:
     def hold(self) -> None:
         """Hold what its orders need now. O(1)."""
         settlement = self.listing.settlement
-        if settlement is not None and settlement.contract is not None:
+        if settlement is None:
+            return
+        if settlement.contract is not None or settlement.exposures is not None:
             entry, others = self.legs({})
             exposure = settlement.exposure(entry, others)
             self.account.expose(settlement, self.exposure, exposure)
             self.exposure = exposure
-        elif settlement is not None:
+        if settlement.contract is None:
             base: i64 = self.needed(SELL, {})
             quote: i64 = self.needed(BUY, {})
             if base != self.held_base:
@@ -794,10 +801,15 @@ class Account:
         return balance
 
     def expose(self, settlement: Settlement, before: Exposure | None, after: Exposure) -> None:
-        """One of its orders or lists in a contract has changed. O(1)."""
-        contract = settlement.contract
-        assert contract is not None
-        contract.expose(contract.position(self.name, self.balance(settlement.quote_asset)), before, after)
+        """One of its orders or lists has another exposure. O(1)."""
+        contract, exposures = settlement.contract, settlement.exposures
+        if contract is not None:
+            contract.expose(contract.position(self.name, self.balance(settlement.quote_asset)), before, after)
+            return
+        assert exposures is not None, "the instrument counts exposures"
+        total = exposures.pop(self.name, NO_EXPOSURE).plus(before or NO_EXPOSURE, -1).plus(after, 1)
+        if not total.is_empty:
+            exposures[self.name] = total
 
 
 def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:

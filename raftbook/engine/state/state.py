@@ -39,8 +39,9 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.amounts import Balance
+    from raftbook.engine.instrument.contract import Contract
     from raftbook.engine.state.order import Order
-    from raftbook.vocabulary.records import Instrument, NodeRecord
+    from raftbook.vocabulary.records import AdjustmentRecord, Instrument, NodeRecord
     from raftbook.vocabulary.types import Reason
 
 
@@ -167,6 +168,47 @@ class Funds:
         return found
 
 
+@final
+class Adjustments:
+    """`records` has every correction and dividend, by id. None is forgotten, so none can happen twice."""
+
+    __slots__ = ("_correctable", "_latest", "_of_trades", "records")
+
+    def __init__(self) -> None:
+        self.records: list[AdjustmentRecord] = []
+        self._of_trades: dict[int, AdjustmentRecord] = {}
+        self._latest: dict[tuple[str | None, ...], AdjustmentRecord] = {}
+        self._correctable: deque[Contract] = deque()
+        """The contracts whose settled positions are to be freed. This is not part of the state."""
+
+    def add(self, record: AdjustmentRecord) -> None:
+        self.records.append(record)
+        if record.trade_id is None:
+            self._latest[_subject_of(record)] = record
+        else:
+            self._of_trades[record.trade_id] = record
+
+    def of_trade(self, trade_id: int) -> AdjustmentRecord | None:
+        """The correction that took this trade back. O(1)."""
+        return self._of_trades.get(trade_id)
+
+    def latest_like(self, record: AdjustmentRecord) -> AdjustmentRecord | None:
+        """The last correction of the same settlement or question, or the dividend of the same reference. O(1)."""
+        return self._latest.get(_subject_of(record))
+
+    def keep_correctable(self, contract: Contract, until: int, now: int) -> None:
+        """Also frees the positions of contracts that can no longer be corrected."""
+        contract.correctable_until = until
+        while self._correctable and not self._correctable[0].is_correctable(now):
+            self._correctable.popleft().settled_positions = []
+        if until < MAX_INTEGER:
+            self._correctable.append(contract)
+
+
+def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
+    return record.symbol, record.question, record.asset, record.reference
+
+
 @mypyc_attr(allow_interpreted_subclasses=True)
 class State:
     """Instruments, their books, every order and refusal still known, API keys, nodes, and how far each origin has come.
@@ -182,6 +224,7 @@ class State:
 
     __slots__ = (
         "accounts",
+        "adjustments",
         "api_keys",
         "books",
         "cancel_times",
@@ -212,6 +255,7 @@ class State:
         self.nodes: dict[str, NodeRecord] = {}
         self.old_invitations: dict[str, int] = {}
         self.funds = Funds()
+        self.adjustments = Adjustments()
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
         self.timetable = Timetable()

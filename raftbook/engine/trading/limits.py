@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.vocabulary.codes import BUY, NONE
+from raftbook.vocabulary.commands import SetLimits
 from raftbook.vocabulary.fields import TITLE
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.vocabulary.commands import AddInstrument, SetLimits
+    from raftbook.vocabulary.commands import AddInstrument
     from raftbook.vocabulary.types import Number
 
 _STOP_PROTECTION: Final = 500
@@ -108,6 +109,7 @@ _NOTIONAL_TOO_LARGE: Final = Refusal(
 _OUTSIDE_BAND: Final = Refusal(
     Reason.PRICE_OUTSIDE_BAND, "the price is outside the instrument's price_band around the last trade"
 )
+_NO_POSITIONS: Final = Refusal(Reason.INVALID_INSTRUMENT, "an instrument without assets has no positions to limit")
 
 
 def instrument_of(command: AddInstrument) -> Instrument | Refusal:
@@ -144,8 +146,10 @@ def instrument_of(command: AddInstrument) -> Instrument | Refusal:
 
 def with_limits(instrument: Instrument, command: SetLimits) -> Instrument | Refusal:
     """The instrument after this command. O(1)."""
-    if all(getattr(command, name) is None for name in command._fields[1:-1]):
+    if command._replace(not_after=None) == SetLimits(command.symbol):
         return _invalid("name a limit that shall change; 0 removes it")
+    if command.max_position is not None and instrument.quote_asset is None:
+        return _NO_POSITIONS
     return _with_named_limits(instrument, command, zero_removes=True)
 
 
@@ -156,6 +160,7 @@ def _with_named_limits(instrument: Instrument, command: object, *, zero_removes:
     for name, decimals, largest in (
         ("min_quantity", quantities, MAX_INTEGER),
         ("max_quantity", quantities, MAX_INTEGER),
+        ("max_position", quantities, MAX_INTEGER),
         ("min_notional", notionals, MAX_INTEGER),
         ("max_notional", notionals, MAX_INTEGER),
         ("price_band", PERCENT_DECIMALS, MOST_PERCENT),
@@ -208,6 +213,8 @@ def fault_of_range(contract: Instrument) -> str | None:
 def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument | Refusal:
     base, quote = command.base_asset, command.quote_asset
     if base is None and quote is None:
+        if instrument.max_position is not None:
+            return _NO_POSITIONS
         if (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset) == (None,) * 4:
             return instrument
         return _invalid("only an instrument with a base_asset and a quote_asset has fees")

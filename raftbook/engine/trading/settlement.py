@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.contract import Contract, Exposure
+    from raftbook.engine.instrument.listing import Listing
     from raftbook.engine.state.order import Account, Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
@@ -109,6 +110,42 @@ def refusal_in_contract(
     return Refusal(
         Reason.INSUFFICIENT_FUNDS, f"the {what} needs {needed} {settlement.quote_asset}, but only {has} is free"
     )
+
+
+def beyond_position(
+    listing: Listing, account: Account | None, before: Exposure | None, after: Exposure
+) -> Refusal | None:
+    """Why the instrument's `max_position` does not let an order or a list grow to this exposure. O(1)."""
+    most, settlement = listing.instrument.max_position, listing.settlement
+    if most is None or settlement is None:
+        return None
+    name = "" if account is None else account.name
+    long: int = 0
+    short: int = 0
+    if settlement.contract is None:
+        assert settlement.exposures is not None, "an instrument that limits positions counts exposures"
+        live = settlement.exposures.get(name, NO_EXPOSURE)
+        balance = None if account is None else account.balances.get(settlement.base_asset)
+        if balance is not None:  # A part of a unit of quantity counts as a whole one.
+            long, short = -settlement.quantity_of(-balance.amount), -settlement.quantity_of(balance.amount)
+    else:
+        position = settlement.contract.positions.get(name)
+        live = NO_EXPOSURE if position is None else position.exposure
+        if position is not None:
+            long, short = position.quantity, -position.quantity
+    more = after.plus(before or NO_EXPOSURE, -1)
+    for side, reached, grows in (
+        ("long", long + live.buy_leaves + more.buy_leaves, more.buy_leaves > 0),
+        ("short", short + live.sell_leaves + more.sell_leaves, more.sell_leaves > 0),
+    ):
+        if grows and reached > most:
+            would, limit = [decimal_text(units, listing.quantity_decimals) for units in [reached, most]]
+            return Refusal(
+                Reason.POSITION_LIMIT,
+                f"the account would be {would} {side} if its orders on this side traded, but max_position is {limit}; "
+                "lower the quantity, or cancel another order",
+            )
+    return None
 
 
 def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:

@@ -11,7 +11,8 @@ the behavior, since the first that fails names the reason:
 5. range: price times quantity, and all that would wait at the price, fit 64 bits (`out_of_range`);
 6. the instrument's own limits (limits.py);
 7. `post_only`: it would trade now; `if_reached`: it would be triggered now;
-8. money: what it would hold is free (`insufficient_funds`). list_commands.py checks this for the orders of a list.
+8. money: what it would hold is free (`insufficient_funds`); then the limit on positions (`position_limit`).
+   list_commands.py checks both for the orders of a list.
 
 order_commands.py has the checks before these, and the limits of the account after them.
 """
@@ -21,12 +22,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
+from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.state.order import Terms, number_in, trigger_of
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
 from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
 from raftbook.engine.trading.settlement import (
     ANY_QUANTITY,
     at_market,
+    beyond_position,
     free_funds,
     refusal_in_contract,
     refusal_without_funds,
@@ -133,8 +136,12 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
         return _WOULD_TRADE
     if request.tail is not None and _would_trigger(request, terms, book):
         return _WOULD_TRIGGER
-    if book.listing.settlement is not None and request.place == NONE:
-        refusal = _lack_of_funds(request, book, terms, book.listing.settlement)
+    settlement = book.listing.settlement
+    if settlement is not None and request.place == NONE:
+        refusal = _lack_of_funds(request, book, terms, settlement)
+        if refusal is None and book.listing.is_limited and book.instrument.max_position is not None:
+            exposure = settlement.exposure_of(Leg(request.side, price, quantity, settlement.fees))
+            refusal = beyond_position(book.listing, request.known_account, None, exposure)
         if refusal is not None:
             return refusal
     return terms
@@ -342,9 +349,13 @@ def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip:
         leaves = terms.quantity - order.filled_quantity
         if settlement.contract is not None:
             exposure = settlement.contract.exposure(order.side, terms.price, leaves, fees.highest)
-            return refusal_in_contract(settlement, order.account, order.exposure, exposure)
-        needed = settlement.needed(order.side, terms.price, leaves, fees)
-        refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
+            refusal = refusal_in_contract(settlement, order.account, order.exposure, exposure)
+        else:
+            needed = settlement.needed(order.side, terms.price, leaves, fees)
+            refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
+        if refusal is None and terms.quantity > order.quantity and book.instrument.max_position is not None:
+            exposure = settlement.exposure_of(Leg(order.side, terms.price, leaves, fees))
+            refusal = beyond_position(book.listing, order.account, order.exposure, exposure)
     return refusal
 
 

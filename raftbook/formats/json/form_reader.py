@@ -11,11 +11,14 @@ from mypy_extensions import i64
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
 from raftbook.formats.json.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
+from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, encode_command
 from raftbook.vocabulary.commands import (
     COMMANDS,
     NO_QUANTITY,
+    OF_NODES,
     AddInstrument,
     AddNode,
+    AddQuestion,
     Command,
     CreateKey,
     NewList,
@@ -26,6 +29,7 @@ from raftbook.vocabulary.commands import (
 from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
+    MAX_INTEGER,
     MOST_LIST_ORDERS,
     ListType,
     Number,
@@ -222,7 +226,19 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         values[3] = (ALL_ACCOUNTS,) if values[2] is Role.ADMIN else ()
     elif command is AddNode:
         values[3] = values[3] or False
-        values.append(None)  # The signing key.
+    elif command is AddQuestion:
+        _check_answers(AddQuestion._make(values))
+    values += [None] * len(OF_NODES.get(command, ()))
+
+
+def _check_answers(command: AddQuestion) -> None:
+    if not command.answers:
+        raise invalid("answers", "none is given", expected_of("answers") or "")
+    excess = len(encode_command(command._replace(not_after=MAX_INTEGER))) - MAX_COMMAND_BYTES
+    if excess > 0:
+        raise InvalidCommandError(
+            f"answers: the question is {excess} characters too long; use shorter names", "answers"
+        )
 
 
 def _admitted(command: Command, conditions: Conditions, admit: Admit | None) -> Command:

@@ -17,6 +17,7 @@ from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, NUMBER_SYNTAX
 from raftbook.formats.json.typed.schedule_items import schema_of_items
 from raftbook.vocabulary.commands import (
     COMMANDS,
+    OF_NODES,
     OF_TRADERS,
     AddInstrument,
     AddNode,
@@ -142,8 +143,8 @@ _FormT = TypeVar("_FormT", bound=Form)
 
 
 def fields_in_json(command: type[Command]) -> tuple[Field, ...]:
-    """The fields that a client may give. Only a node enters its signing key."""
-    return tuple(field for field in fields_of(command) if field.name != "signing_key")
+    """The fields that a client may give."""
+    return tuple(field for field in fields_of(command) if field.name not in OF_NODES.get(command, ()))
 
 
 def form_of(op: str, base: type[_FormT]) -> type[_FormT]:

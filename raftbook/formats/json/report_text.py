@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.execution import Execution
     from raftbook.vocabulary.records import (
         AccountRecord,
+        AdjustmentRecord,
         AssetRecord,
         BalanceRecord,
         Instrument,
@@ -592,7 +593,14 @@ def order_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
 
 
 def record_text(
-    record: Instrument | KeyRecord | AccountRecord | AssetRecord | BalanceRecord | PositionRecord | Schedule,
+    record: Instrument
+    | KeyRecord
+    | AccountRecord
+    | AdjustmentRecord
+    | AssetRecord
+    | BalanceRecord
+    | PositionRecord
+    | Schedule,
     instruments: Mapping[str, Instrument],
 ) -> bytes:
     """A record as JSON. O(1)."""

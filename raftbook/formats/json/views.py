@@ -21,7 +21,15 @@ from raftbook.vocabulary.commands import COMMANDS, NO_QUANTITY, Command, Malform
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import NO_INDICATION, AuctionEvent, Event, Indication, OrderState, Trade
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import AccountRecord, BalanceRecord, Instrument, KeyRecord, PositionRecord, Schedule
+from raftbook.vocabulary.records import (
+    AccountRecord,
+    AdjustmentRecord,
+    BalanceRecord,
+    Instrument,
+    KeyRecord,
+    PositionRecord,
+    Schedule,
+)
 from raftbook.vocabulary.types import (
     Number,
     TradingStatus,
@@ -89,7 +97,9 @@ def _listing(instrument: Instrument, status: TradingStatus, schedule: Schedule |
     return json | figures
 
 
-def record_to_json(record: KeyRecord | AccountRecord | BalanceRecord | PositionRecord | Schedule) -> Json:
+def record_to_json(
+    record: KeyRecord | AccountRecord | AdjustmentRecord | BalanceRecord | PositionRecord | Schedule,
+) -> Json:
     return _decode(record_text(record, {}))
 
 

@@ -21,9 +21,11 @@ from raftbook.vocabulary.events import (
     BookCleared,
     Event,
     FeesEvent,
+    FillCorrection,
     InstrumentEvent,
     LevelEvent,
     MassCanceled,
+    MovementEvent,
     NodeEvent,
     OrderEvent,
     PositionEvent,
@@ -36,6 +38,7 @@ from raftbook.vocabulary.events import (
     TransferEvent,
 )
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import EventKind
 
 _Event = TypeVar("_Event", bound=Event)
 _PRIVATE: Final = ("account", "client_order_id", "fee", "fee_asset", "closed_quantity")
@@ -53,7 +56,10 @@ _PUBLIC: Final = (
     NodeEvent,
     AssetEvent,
 )
-_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled)
+_OfOneAccount = (
+    MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent | FillCorrection | MovementEvent
+)
+_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled, FillCorrection)
 
 
 def accounts_of(event: Event) -> tuple[str, ...]:
@@ -63,7 +69,7 @@ def accounts_of(event: Event) -> tuple[str, ...]:
         maker, taker = event.maker_account, event.taker_account
         return (maker,) if maker == taker else (maker, taker)
     account = None
-    if isinstance(event, MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent):
+    if isinstance(event, _OfOneAccount):
         account = event.account
     elif isinstance(event, AccountEvent):
         account = event.account.account
@@ -77,7 +83,7 @@ def accounts_of(event: Event) -> tuple[str, ...]:
 def is_public(event: Event) -> bool:
     """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
     if isinstance(event, FeesEvent | AccountLimitsEvent | Rejection):
-        return not accounts_of(event)
+        return not accounts_of(event) and event.kind is not EventKind.ADJUSTMENT_REJECTED
     return isinstance(event, _PUBLIC)
 
 
@@ -111,7 +117,7 @@ def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instr
     """The accounts whose balances may have changed. O(events)."""
     found: set[str | None] = set()
     for event in events:
-        if isinstance(event, PositionEvent):
+        if isinstance(event, PositionEvent | MovementEvent):
             found.add(event.account)
         elif isinstance(event, TransferEvent):
             found |= {event.account, event.to_account}

@@ -32,6 +32,7 @@ from raftbook.formats.json import (
     report_to_json,
 )
 from raftbook.vocabulary.commands import (
+    OF_NODES,
     AddAsset,
     AddInstrument,
     AddNode,
@@ -576,7 +577,7 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, set_account_limits$",
+            "op: .*expected one of new, cancel, .*, pay_dividend$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply|not valid JSON"),
         ("[" * 10_000_000, None, "at most 16384 bytes"),
@@ -744,8 +745,8 @@ def test_random_fields_are_a_command_or_an_error(fields):
 
 @given(commands)
 def test_a_command_comes_back_from_its_json(command):
-    if isinstance(command, AddNode):  # The log takes a signing key, and ports that JSON refuses.
-        command = command._replace(signing_key=None)
+    command = command._replace(**dict.fromkeys(OF_NODES.get(type(command), ())))
+    if isinstance(command, AddNode):  # The log takes ports that JSON refuses.
         assume(all(map(REACHABLE_ADDRESS_PATTERN.fullmatch, (command.peer_address, command.api_address))))
     text = dumps(command_to_json(command))
     assert command_from_json(text) == command

@@ -1,4 +1,7 @@
-"""The days, holidays, phases and offsets of a schedule, as people write them in JSON: `mon`, `2027-03-26`, `09:00`."""
+"""The items of arrays in commands, as people write them in JSON.
+
+These are the days, holidays, phases and offsets of a schedule (`mon`, `2027-03-26`, `09:00`), and a question's answers.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,8 @@ from datetime import date
 from typing import Any, Final, NamedTuple
 
 from raftbook.vocabulary.fields import (
+    ANSWER,
+    ANSWERS,
     DAYS,
     DURATION,
     HOLIDAYS,
@@ -95,6 +100,12 @@ def _read_offset(value: object) -> Offset:
     return Offset(_whole("from_s", _FROM_S, from_s), _whole("offset_s", _OFFSET_S, offset_s))
 
 
+def _read_answer(value: object) -> str:
+    if not isinstance(value, str) or not ANSWER.allows(value):
+        raise ValueError(f"an answer must be {expected(ANSWER)}, not {_shown(value)}")
+    return value
+
+
 def _integers(kind: Whole) -> dict[str, object]:
     return {"type": "integer", "minimum": kind.lowest, "maximum": kind.highest}
 
@@ -141,8 +152,9 @@ FORMATS: Final[Mapping[Items, ItemFormat]] = {
         lambda offset: dict(zip(Offset._fields, offset, strict=True)),
         _object([*Offset._fields], from_s=_integers(_FROM_S), offset_s=_integers(_OFFSET_S)),
     ),
+    ANSWERS: ItemFormat(_read_answer, str, {"type": "string", "pattern": pattern_of(ANSWER.pattern.pattern)}),
 }
-_BY_NAME: Final = {"days": DAYS, "holidays": HOLIDAYS, "phases": PHASES, "offsets": OFFSETS}
+_BY_NAME: Final = {"days": DAYS, "holidays": HOLIDAYS, "phases": PHASES, "offsets": OFFSETS, "answers": ANSWERS}
 ITEM_FIELDS: Final = tuple(_BY_NAME)
 
 
@@ -164,4 +176,4 @@ def write_items(field: str, items: Iterable[Any]) -> list[object]:
 
 
 def schema_of_items(kind: Items) -> dict[str, object]:
-    return {"items": FORMATS[kind].schema, "minItems": int(kind is DAYS), "maxItems": kind.most}
+    return {"items": FORMATS[kind].schema, "minItems": int(kind in (DAYS, ANSWERS)), "maxItems": kind.most}

@@ -22,7 +22,7 @@ def width_of(instrument: Instrument) -> int:
     return instrument.cap_price - instrument.floor
 
 
-def _capped(amount: int) -> int:
+def capped(amount: int) -> int:
     return max(-LARGEST, min(amount, LARGEST))
 
 
@@ -35,11 +35,17 @@ def _of_one_side(orders: list[NaiveOrder], *, buys: bool) -> list[list[NaiveOrde
     return list(groups.values())
 
 
+def leaves_of(orders: list[NaiveOrder], *, buys: bool) -> int:
+    """The most that the orders of one side can trade."""
+    return sum(max(order.leaves_quantity for order in group) for group in _of_one_side(orders, buys=buys))
+
+
 @dataclass(slots=True, eq=False)
 class NaiveContract:
     """Amounts are in units of the quote asset, which has `decimals`. Prices count from the floor.
 
-    `positions` and `paid` have the accounts as they first traded.
+    `positions` and `paid` have the accounts as they first traded. `last_positions` are those at the settlement, and
+    `settled_since` is its log time if it can be corrected.
     """
 
     instrument: Instrument
@@ -47,6 +53,8 @@ class NaiveContract:
     positions: dict[str, int] = field(default_factory=dict)
     paid: dict[str, int] = field(default_factory=dict)
     settled_at: int | None = None
+    last_positions: dict[str, int] = field(default_factory=dict)
+    settled_since: int | None = None
 
     def stake(self, price: int, quantity: int, *, buys: bool) -> int:
         instrument = self.instrument
@@ -57,13 +65,13 @@ class NaiveContract:
     def smaller_stake(self, price: int, quantity: int) -> int:
         return min(self.stake(price, quantity, buys=True), self.stake(price, quantity, buys=False))
 
-    def _width_times(self, quantity: int) -> int:
+    def width_times(self, quantity: int) -> int:
         return self.stake(0, quantity, buys=False)
 
     def _cost(self, order: NaiveOrder) -> int:
         price, leaves = order.price, order.leaves_quantity
         if price is None:
-            return self._width_times(leaves)
+            return self.width_times(leaves)
         return self.stake(price, leaves, buys=order.buys) + highest_fee(order, self.smaller_stake(price, leaves))
 
     def hold(self, account: str, orders: list[NaiveOrder]) -> int:
@@ -72,15 +80,11 @@ class NaiveContract:
         buys, sells = (
             sum(max(map(self._cost, group)) for group in _of_one_side(orders, buys=buys)) for buys in (True, False)
         )
-        return max(buys - self._width_times(max(0, -position)), sells - self._width_times(max(0, position)), 0)
+        return max(buys - self.width_times(max(0, -position)), sells - self.width_times(max(0, position)), 0)
 
     def position_fits(self, account: str, orders: list[NaiveOrder]) -> bool:
         position = self.positions.get(account, 0)
-        buys, sells = (
-            sum(max(order.leaves_quantity for order in group) for group in _of_one_side(orders, buys=buys))
-            for buys in (True, False)
-        )
-        return position + buys <= LARGEST and position - sells >= -LARGEST
+        return max(leaves_of(orders, buys=True) + position, leaves_of(orders, buys=False) - position) <= LARGEST
 
     def closed_by(self, order: NaiveOrder, quantity: int) -> int:
         """How much of its account's position a trade of the order would close."""
@@ -92,9 +96,9 @@ class NaiveContract:
         account, direction = order.command.account, 1 if order.buys else -1
         position = self.positions.get(account, 0)
         closed = self.closed_by(order, quantity)
-        pays = self.stake(price, quantity, buys=order.buys) + fee - self._width_times(closed)
+        pays = self.stake(price, quantity, buys=order.buys) + fee - self.width_times(closed)
         self.positions[account] = position + direction * quantity
-        self.paid[account] = _capped(self.paid.get(account, 0) + pays)
+        self.paid[account] = capped(self.paid.get(account, 0) + pays)
         return pays
 
     def told_position(self, account: str, last_price: int | None) -> PositionRecord:
@@ -102,6 +106,6 @@ class NaiveContract:
         assert price is not None
         position, paid = self.positions[account], self.paid[account]
         value = self.stake(price, abs(position), buys=position > 0)
-        amounts = (Number(amount, self.decimals) for amount in (paid, value, _capped(value - paid)))
+        amounts = (Number(amount, self.decimals) for amount in (paid, value, capped(value - paid)))
         quantity = Number(position, self.instrument.quantity_decimals)
         return PositionRecord(account, self.instrument.symbol, quantity, *amounts)

@@ -4,6 +4,7 @@ It takes the same commands as `raftbook.engine.Exchange` and returns the same ev
 keeps everything in lists, which it searches from end to end. It leaves out the text of a refusal (`Rejection.detail`).
 
     naive_exchange.py    the log, and what each command does
+    naive_adjustments.py questions, corrections and dividends
     naive_schedules.py   what the clock does to instruments
     naive_calendar.py    local time and phases
     naive_terms.py       what a new or replaced order or a list says, and why it is refused
@@ -23,6 +24,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+from raftbook.trials.simulation.oracle.naive_adjustments import NaiveAdjustments
 from raftbook.trials.simulation.oracle.naive_contracts import NaiveContract, width_of
 from raftbook.trials.simulation.oracle.naive_matching import (
     auction_of,
@@ -80,7 +82,7 @@ from raftbook.vocabulary.events import (
     Ticked,
 )
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.records import AccountRecord, UsageRecord
+from raftbook.vocabulary.records import AccountRecord, Instrument, UsageRecord
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
     MOST_KEYS,
@@ -100,6 +102,7 @@ class NaiveExchange(FundedRecords):
     ) -> None:
         super().__init__(closed_orders_kept, feature_level)
         self.money = NaiveMoney(self)
+        self.adjustments = NaiveAdjustments(self)
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self.sessions = NaiveSessions(self)
@@ -336,6 +339,19 @@ class NaiveExchange(FundedRecords):
             case commands.ClearBook():
                 count = self.cancel_orders_of(self._running(command.symbol), Reason.BOOK_CLEARED)
                 self.tell_of(command.symbol, BookCleared, EventKind.BOOK_CLEARED, count)
+            case commands.AddQuestion():
+                for instrument in self.adjustments.instruments_of(command):
+                    self.tell_instrument(EventKind.INSTRUMENT_ADDED, self._open(instrument))
+            case commands.SettleQuestion():
+                self.adjustments.settle_question(command)
+            case commands.CorrectTrade():
+                self.adjustments.correct_trade(command)
+            case commands.CorrectSettlement():
+                self.adjustments.correct_settlement(self._book(command.symbol), command)
+            case commands.CorrectQuestion():
+                self.adjustments.correct_question(command)
+            case commands.PayDividend():
+                self.adjustments.pay_dividend(command)
 
     def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | list[NaiveOrder] | None:
         """Returns the order that the refused command names."""
@@ -382,6 +398,7 @@ class NaiveExchange(FundedRecords):
                 else [judge_new_order(self, book, command)]
             )
             refuse_without_funds(self, orders)
+            self.money.refuse_beyond_position(orders)
             refuse_beyond_limits(self, orders)
         except RefusedError as refused:
             self._remember_refusal(command, refused.reason)
@@ -473,6 +490,7 @@ class NaiveExchange(FundedRecords):
                 only_quantity = commands.ReplaceOrder(command.account, other.order_id, None, None, command.quantity)
                 changes[other] = judge_replaced_order(self, other, only_quantity)
         self.money.refuse_without_funds(list(changes.values()))
+        self.money.refuse_beyond_position(list(changes.values()))
         refuse_more_tips(self, changes)
         start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
         return order
@@ -518,17 +536,21 @@ class NaiveExchange(FundedRecords):
             refuse_unless(gives_assets and has_none and is_still, Reason.INSTRUMENT_EXISTS)
         instrument = judge_instrument(command, self.money.assets)
         if book is None:
-            book = self.books[command.symbol] = NaiveBook(instrument, stepped_until=self.time)
-            if instrument.is_contract:
-                decimals = self.money.assets[instrument.quote_asset or ""]
-                self.money.contracts[command.symbol] = NaiveContract(instrument, decimals)
+            book = self._open(instrument)
         else:
             without_money = instrument._replace(
                 base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
             )
-            refuse_unless(without_money == book.instrument, Reason.INSTRUMENT_EXISTS)
+            refuse_unless(without_money._replace(max_position=None) == book.instrument, Reason.INSTRUMENT_EXISTS)
             book.instrument = instrument
         self.tell_instrument(EventKind.INSTRUMENT_ADDED, book)
+
+    def _open(self, instrument: Instrument) -> NaiveBook:
+        book = self.books[instrument.symbol] = NaiveBook(instrument, stepped_until=self.time)
+        if instrument.is_contract:
+            decimals = self.money.assets[instrument.quote_asset or ""]
+            self.money.contracts[instrument.symbol] = NaiveContract(instrument, decimals)
+        return book
 
     def _uncross(self, book: NaiveBook, status: TradingStatus) -> None:
         refuse_unless(book.status is TradingStatus.AUCTION, Reason.NOT_IN_AUCTION)
@@ -547,11 +569,10 @@ class NaiveExchange(FundedRecords):
         refuse_unless(book.status not in (TradingStatus.TRADING, TradingStatus.AUCTION), Reason.INSTRUMENT_OPEN)
         price = from_floor(instrument, result)
         refuse_unless(0 <= price <= width_of(instrument), Reason.PRICE_OUTSIDE_RANGE)
-        if book.status is not TradingStatus.ENDED:
-            set_status(self, book, TradingStatus.ENDED)
-        contract.settled_at = price
-        self.money.settled.append(contract)
-        self.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price)
+        if instrument.question is not None:
+            left = [one for one in self.adjustments.answers(instrument.question).values() if one.settled_at is None]
+            refuse_unless(price == 0 and len(left) > 1, Reason.INVALID_QUESTION)
+        self.adjustments.settle_at(symbol, price)
 
     def _raise_level(self, command: commands.RaiseLevel) -> None:
         if self.feature_level == 1 < command.level:

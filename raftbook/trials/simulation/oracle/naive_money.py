@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
+from fractions import Fraction
 from typing import Final
 
-from raftbook.trials.simulation.oracle.naive_contracts import WHOLE_FEE, NaiveContract, highest_fee
+from raftbook.trials.simulation.oracle.naive_contracts import WHOLE_FEE, NaiveContract, highest_fee, leaves_of
 from raftbook.trials.simulation.oracle.naive_records import (
     LARGEST,
     NaiveBook,
@@ -41,7 +42,7 @@ class NaiveMoney:
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
         self.assets: dict[str, int] = {}
-        self._balances: Counter[tuple[str, str]] = Counter()
+        self.balances: Counter[tuple[str, str]] = Counter()
         self._credit_limits: Counter[tuple[str, str]] = Counter()
         self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
         self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (maker, taker), by symbol and account.
@@ -54,17 +55,17 @@ class NaiveMoney:
     def _held(self, account: str, asset: str) -> int:
         return self._holds(self._records.live(account))[asset]
 
-    def _free(self, account: str, asset: str) -> int:
+    def free(self, account: str, asset: str) -> int:
         key = (account, asset)
-        return self._balances[key] + self._credit_limits[key] - self._held(account, asset)
+        return self.balances[key] + self._credit_limits[key] - self._held(account, asset)
 
     def told_balances(self) -> list[BalanceRecord]:
         """Of every account and asset where something is not zero."""
         told: list[BalanceRecord] = []
-        for key in sorted({*self._balances, *self._credit_limits}):
-            balance, limit = self._balances[key], self._credit_limits[key]
+        for key in sorted({*self.balances, *self._credit_limits}):
+            balance, limit = self.balances[key], self._credit_limits[key]
             if balance != 0 or limit != 0:
-                amounts = (balance, self._held(*key), limit, self._free(*key))
+                amounts = (balance, self._held(*key), limit, self.free(*key))
                 told.append(BalanceRecord(*key, *(Number(amount, self.assets[key[1]]) for amount in amounts)))
         return told
 
@@ -95,18 +96,18 @@ class NaiveMoney:
             return None
         return self._own_fees.get((instrument.symbol, account), (instrument.maker_fee, instrument.taker_fee))
 
-    def _in_base(self, book: NaiveBook, quantity: int) -> int:
+    def in_base(self, book: NaiveBook, quantity: int) -> int:
         return self._exact(quantity, book.instrument.quantity_decimals, book.instrument.base_asset)
 
     def can_sell(self, order: NaiveOrder, quantity: int) -> bool:
         book = self._records.book_of(order)
-        return self._in_base(book, quantity) <= self._free(order.command.account, book.instrument.base_asset or "")
+        return self.in_base(book, quantity) <= self.free(order.command.account, book.instrument.base_asset or "")
 
     def _needs(self, order: NaiveOrder) -> int:
         """What the order would hold alone: of the quote asset if it buys, else of the base asset."""
         book = self._records.book_of(order)
         if not order.buys:
-            return self._in_base(book, order.leaves_quantity)
+            return self.in_base(book, order.leaves_quantity)
         if order.price is None:
             return order.costs
         cost = self.cost(book, order.price, order.leaves_quantity)
@@ -116,7 +117,7 @@ class NaiveMoney:
         """Of the base asset if it buys, else of the quote asset."""
         book = self._records.book_of(entry)
         if entry.buys:
-            amount = self._in_base(book, entry.leaves_quantity)
+            amount = self.in_base(book, entry.leaves_quantity)
             return amount - highest_fee(entry, amount) if book.instrument.fee_asset else amount
         amount = self.cost(book, entry.price or 0, entry.leaves_quantity)
         return amount - highest_fee(entry, amount)
@@ -125,7 +126,7 @@ class NaiveMoney:
         """The whole lots that a buy is sure to bring."""
         book = self._records.book_of(entry)
         lot = book.instrument.lot_size
-        return self.sure_to_bring(entry) // self._in_base(book, lot) * lot
+        return self.sure_to_bring(entry) // self.in_base(book, lot) * lot
 
     def _holds(self, orders: list[NaiveOrder]) -> Counter[str | None]:
         """What these live orders of one account hold, by asset. They are all that it has."""
@@ -161,7 +162,26 @@ class NaiveMoney:
             refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
         for asset, amount in self._holds(kept + orders).items():
             key = (account, asset or "")
-            refuse_unless(amount <= self._balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
+            refuse_unless(amount <= self.balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
+
+    def refuse_beyond_position(self, orders: list[NaiveOrder]) -> None:
+        """These orders are new, or stand for the live ones that have their ids."""
+        book, account = self._records.book_of(orders[0]), orders[0].command.account
+        instrument, ids = book.instrument, [order.order_id for order in orders]
+        if instrument.max_position is None:
+            return
+        before = [order for order in self._records.live(account) if self._records.book_of(order) is book]
+        after = [order for order in before if order.order_id not in ids] + orders
+        if (base := instrument.base_asset) is None:
+            position = Fraction(self.contracts[instrument.symbol].positions.get(account, 0))
+        else:
+            position = Fraction(
+                self.balances[account, base] * 10**instrument.quantity_decimals, 10 ** self.assets[base]
+            )
+        for buys, own in ((True, position), (False, -position)):
+            leaves = leaves_of(after, buys=buys)
+            grows = leaves > leaves_of(before, buys=buys)
+            refuse_unless(not grows or own + leaves <= instrument.max_position, Reason.POSITION_LIMIT)
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
         """Both have traded. Returns the fields of the trade from the fee of the maker on."""
@@ -177,8 +197,8 @@ class NaiveMoney:
             closed = {}
             for order in (maker, taker) if maker.buys else (taker, maker):
                 closed[order] = contract.closed_by(order, quantity)
-                self._balances[order.command.account, quote] -= contract.trade(order, price, quantity, paid[order])
-                self._balances[fee_account, quote] += paid[order]
+                self.balances[order.command.account, quote] -= contract.trade(order, price, quantity, paid[order])
+                self.balances[fee_account, quote] += paid[order]
             return (
                 *(Number(fee, contract.decimals) for fee in paid.values()),
                 None,
@@ -186,15 +206,15 @@ class NaiveMoney:
                 closed[maker],
                 closed[taker],
             )
-        amounts = {quote: self.cost(book, price, quantity), base: self._in_base(book, quantity)}
+        amounts = {quote: self.cost(book, price, quantity), base: self.in_base(book, quantity)}
         of_maker, of_taker = (base if order.buys and instrument.fee_asset else quote for order in (maker, taker))
         maker_fee, taker_fee = _fees(maker, amounts[of_maker], taker, amounts[of_taker])
         for order, fee, asset in ((maker, maker_fee, of_maker), (taker, taker_fee, of_taker)):
             direction = 1 if order.buys else -1
-            self._balances[order.command.account, base] += direction * amounts[base]
-            self._balances[order.command.account, quote] -= direction * amounts[quote]
-            self._balances[order.command.account, asset] -= fee
-            self._balances[fee_account, asset] += fee
+            self.balances[order.command.account, base] += direction * amounts[base]
+            self.balances[order.command.account, quote] -= direction * amounts[quote]
+            self.balances[order.command.account, asset] -= fee
+            self.balances[fee_account, asset] += fee
         fees = Number(maker_fee, self.assets[of_maker]), Number(taker_fee, self.assets[of_taker])
         return (*fees, of_maker, of_taker) if instrument.fee_asset else fees
 
@@ -209,7 +229,7 @@ class NaiveMoney:
             instrument, told = contract.instrument, contract.told_position(account, None)
             del contract.positions[account]
             asset = instrument.quote_asset or ""
-            self._balances[account, asset] += told.value.mantissa
+            self.balances[account, asset] += told.value.mantissa
             price = Number(instrument.floor + (contract.settled_at or 0), instrument.price_decimals)
             terms = (instrument.symbol, account, price, told.quantity, asset, told.value, told.profit)
             self._records.tell(PositionEvent, EventKind.POSITION_SETTLED, *terms)
@@ -292,12 +312,12 @@ class NaiveMoney:
         if isinstance(command, Deposit):
             self._refuse_too_much(asset, amount)
             self._came_in[asset] += amount
-            self._balances[account, asset] += amount
+            self.balances[account, asset] += amount
             return
-        refuse_unless(amount <= self._free(account, asset), Reason.INSUFFICIENT_FUNDS)
-        self._balances[account, asset] -= amount
+        refuse_unless(amount <= self.free(account, asset), Reason.INSUFFICIENT_FUNDS)
+        self.balances[account, asset] -= amount
         if isinstance(command, Transfer):
-            self._balances[command.to_account, asset] += amount
+            self.balances[command.to_account, asset] += amount
         else:
             self._came_in[asset] -= amount
 
@@ -321,7 +341,7 @@ class NaiveMoney:
         limit = self.units(asset, command.credit_limit)
         raised = limit - self._credit_limits[account, asset]
         self._refuse_too_much(asset, raised)
-        refuse_unless(self._free(account, asset) + raised >= 0, Reason.CREDIT_IN_USE)
+        refuse_unless(self.free(account, asset) + raised >= 0, Reason.CREDIT_IN_USE)
         self._credit_limits[account, asset] = limit
         told = (self._records.account(account), asset, Number(limit, self.assets[asset]))
         self._records.tell(AccountEvent, EventKind.ACCOUNT_CHANGED, *told)

@@ -15,7 +15,7 @@ from msgspec import Raw
 
 from raftbook.tape.records import Added, Copied, Lowered, Record, Sequence, traded
 from raftbook.trials.simulation.oracle.naive_limits import NaiveLimits
-from raftbook.vocabulary.commands import FROZEN_FIELDS, NewList, NewOrder
+from raftbook.vocabulary.commands import FROZEN_FIELDS, CorrectTrade, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import (
     NO_INDICATION,
@@ -336,6 +336,8 @@ class NaiveRecords(ABC):
         self.account_limits = NaiveLimits()
         self.looks = 0
         self.expired_until = 0
+        self.correction: CorrectTrade | None = None
+        """The last command that took a trade back."""
 
     @property
     def limits(self) -> WorkLimits:

@@ -14,11 +14,12 @@ from raftbook.trials.simulation.oracle.naive_records import (
     RefusedError,
     refuse_unless,
 )
-from raftbook.vocabulary import commands
+from raftbook.vocabulary import commands, encode_command
 from raftbook.vocabulary.commands import Command, SessionRequest
 from raftbook.vocabulary.events import (
     Event,
     Fill,
+    FillCorrection,
     MassCanceled,
     OrderEvent,
     Rejection,
@@ -34,6 +35,7 @@ from raftbook.vocabulary.types import (
     Reason,
     SessionAction,
     SessionType,
+    Side,
     with_lowest_terms,
 )
 
@@ -310,6 +312,8 @@ class NaiveSessions:
                 is_filled = order.leaves_quantity == 0 and order.runs_out is None
                 state = replace(order.state(), status=OrderStatus.FILLED) if is_filled else order.state()
                 self._report_order(event.kind, order=state, fill=fill)
+        elif isinstance(event, FillCorrection):
+            self._report_correction(event)
         elif isinstance(event, OrderEvent) and not event.duplicate:
             if event.reason is not Reason.ICEBERG_REFRESH:
                 former_name = self._give_name(event, self._order(event.order.order_id))
@@ -327,6 +331,43 @@ class NaiveSessions:
             elif isinstance(event, MassCanceled):
                 count = min(event.canceled_count + (request.canceled_before or 0), LARGEST)
                 self._report([session], event.kind, number, canceled_count=count, **of_request)
+
+    def _report_correction(self, event: FillCorrection) -> None:
+        records, sessions, command = self._records, self._of(event.account), self._records.correction
+        assert command is not None
+        instrument, entry = records.books[event.symbol].instrument, command.trade_log_index or 0
+        fills = {
+            session: report.event_number
+            for session in sessions
+            for report in session.reports[session.dropped :]
+            if (report.kind, report.log_index) == (EventKind.TRADE, entry) and report.fill is not None
+            if (report.fill.trade_id, report.fill.is_maker) == (event.trade_id, event.is_maker)
+        }
+        trading = [session for session in sessions if session.record.session_type is SessionType.TRADING]
+        owners = [session for session in trading if session in fills] or [
+            session
+            for session in trading
+            if session.dropped and all(report.log_index >= entry for report in session.reports[session.dropped :])
+        ]
+        fee = command.maker_fee if event.is_maker else command.taker_fee
+        asset = instrument.base_asset if event.side is Side.BUY else instrument.quote_asset
+        terms = (
+            event.price.mantissa - instrument.floor,
+            event.quantity.mantissa,
+            event.is_maker,
+            bool(command.auction),
+        )
+        order = records.known(event.account, event.order_id, None)
+        self._report(
+            [session for session in sessions if session in owners or session not in trading],
+            event.kind,
+            records.event_count,
+            order=None if order is None else order.state(),
+            name=next(filter(None, (one.current_name(event.order_id) for one in sessions)), event.client_order_id),
+            fill=Fill(event.trade_id, *terms, fee, asset if fee and instrument.fee_asset else None),
+            command=encode_command(command),
+            fill_event_number=max(fills.values(), default=None),
+        )
 
     def _order(self, order_id: int) -> NaiveOrder | None:
         return next((order for order in reversed(self._records.orders) if order.order_id == order_id), None)

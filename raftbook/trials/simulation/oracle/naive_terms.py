@@ -424,8 +424,11 @@ def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instr
 
 def judge_limits(instrument: Instrument, command: SetLimits) -> Instrument:
     """The instrument with its new limits, or RefusedError."""
-    named = {name: value_of(getattr(command, name)) for name in SetLimits._fields[1:-1]}
+    named = {
+        name: value_of(getattr(command, name)) for name in SetLimits._fields if name not in ("symbol", "not_after")
+    }
     refuse_unless(any(value is not None for value in named.values()), Reason.INVALID_INSTRUMENT)
+    refuse_unless(command.max_position is None or instrument.quote_asset is not None, Reason.INVALID_INSTRUMENT)
     removed: dict[str, Any] = {name: None for name, value in named.items() if value == 0}
     return _with_sizes(instrument._replace(**removed), command._replace(**removed))
 
@@ -436,7 +439,7 @@ def _with_sizes(instrument: Instrument, command: AddInstrument | SetLimits) -> I
     numbers: dict[str, Any] = {}
     for decimals, largest, *names in (
         (of_price, LARGEST, "tick_size"),
-        (of_quantity, LARGEST, "lot_size", "min_quantity", "max_quantity"),
+        (of_quantity, LARGEST, "lot_size", "min_quantity", "max_quantity", "max_position"),
         (of_price + of_quantity, LARGEST, "min_notional", "max_notional"),
         (2, 1_000_000, "price_band", "market_protection"),
         (0, LARGEST, "max_open_orders"),
@@ -473,7 +476,7 @@ def _with_assets(instrument: Instrument, command: AddInstrument, assets: Mapping
     base, quote = command.base_asset, command.quote_asset
     of_money = (command.maker_fee, command.taker_fee, command.fee_account, command.fee_asset)
     if quote is None or (base is None and not instrument.is_contract):
-        refuse_unless((base, quote, *of_money) == (None,) * 6, Reason.INVALID_INSTRUMENT)
+        refuse_unless((base, quote, *of_money, command.max_position) == (None,) * 7, Reason.INVALID_INSTRUMENT)
         return instrument
     refuse_unless(base != quote, Reason.INVALID_INSTRUMENT)
     maker_fee, taker_fee = judge_fees(command.fee_asset, command.maker_fee, command.taker_fee)

@@ -146,6 +146,7 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.NOTIONAL_TOO_LARGE: Fault(400, -1013, "Filter failure: NOTIONAL"),
     Reason.PRICE_OUTSIDE_BAND: Fault(400, -1013, "Filter failure: PERCENT_PRICE"),
     Reason.TOO_MANY_OPEN_ORDERS: Fault(400, -1013, "Filter failure: MAX_NUM_ORDERS"),
+    Reason.POSITION_LIMIT: Fault(400, -1013, "Filter failure: MAX_POSITION"),
     Reason.TOO_MANY_MATCHES: Fault(
         429, -1015, "Too many new orders that search the book; wait a second, or send a LIMIT order with IOC.", 1.0
     ),

@@ -84,6 +84,7 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
     **dict.fromkeys((Reason.INSTRUMENT_HALTED, Reason.INSTRUMENT_CLOSED, Reason.INSTRUMENT_IN_AUCTION), 2),
     Reason.INSTRUMENT_ENDED: 2,
     **dict.fromkeys((Reason.INSUFFICIENT_FUNDS, Reason.TOO_MANY_OPEN_ORDERS, Reason.NOTIONAL_TOO_LARGE), 3),
+    Reason.POSITION_LIMIT: 3,
     Reason.TOO_MANY_MATCHES: 3,
     Reason.EXPIRED: 4,
     Reason.DUPLICATE_CLIENT_ORDER_ID: 6,

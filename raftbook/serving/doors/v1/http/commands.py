@@ -213,11 +213,67 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "settle",
         "Market",
-        """Settles a contract that has stopped trading. This cannot be undone.
+        """Settles a contract that has stopped trading. It never trades again.
 
         Its holders are paid in this log entry and the next ones, 1,000 in each. Their events are not in the report.""",
         ("POST", "/v1/instruments/{symbol}/settle"),
         example={"price": "1"},
+    ),
+    *_endpoints(
+        "add_question",
+        "Market",
+        "Adds a question: a contract from 0 to 1 for each of its answers, all or none. Its symbol is QUESTION-ANSWER.",
+        ("POST", "/v1/questions"),
+        example={"question": "RACE", "title": "Who wins?", "answers": ["ANN", "BEN", "CAT"], "quote_asset": "USD"},
+    ),
+    *_endpoints(
+        "settle_question",
+        "Market",
+        """Ends the trading in all answers of a question, and settles them in one step.
+
+        The `winner` gets 1, and the others 0. With `void`, the answers that are left share 1 equally.""",
+        ("POST", "/v1/questions/{question}/settle"),
+        example={"winner": "BEN"},
+    ),
+    *_endpoints(
+        "correct_trade",
+        "Corrections",
+        """Takes a trade back: both sides get back what they gave, and their fees. Their orders stay as they are.
+
+        A trade is taken back only once. If the command is sent again, it is answered as a duplicate.""",
+        ("POST", "/v1/trades/{trade_id}/correction"),
+        example={"explanation": "The price was mistyped."},
+    ),
+    *_endpoints(
+        "correct_settlement",
+        "Corrections",
+        "Gives a contract another result, within 30 days of its settlement. Each position gets or pays the difference.",
+        ("POST", "/v1/instruments/{symbol}/correction"),
+        example={"price": "0", "explanation": "It did not rain."},
+    ),
+    *_endpoints(
+        "correct_question",
+        "Corrections",
+        """Gives a question another `winner`, or makes it `void`, up to 30 days after it was settled.
+
+        Each position gets or pays the difference. Answers that were still open are settled.""",
+        ("POST", "/v1/questions/{question}/correction"),
+        example={"winner": "ANN", "explanation": "Ben was disqualified."},
+    ),
+    *_endpoints(
+        "pay_dividend",
+        "Corrections",
+        """Pays each account `amount` of `paid_asset` for each unit of `asset` that it has. A negative balance pays.
+
+        Send a dividend again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/dividends"),
+        example={
+            "asset": "GOLD",
+            "amount": "0.50",
+            "paid_asset": "USD",
+            "from_account": "bank",
+            "reference": "2027-q1",
+        },
     ),
     *_endpoints(
         "add_asset",

@@ -84,7 +84,7 @@ UNKNOWN_FILL: Final[Codes] = {404: ("unknown_fill", "not_held")}
 NO_KEYS: Final[Codes] = {400: ("no_keys",)}
 PAYOUT: Final[Codes] = {
     409: (
-        *("invalid_instrument", "already_settled", "out_of_range"),
+        *("invalid_instrument", "invalid_question", "already_settled", "out_of_range"),
         *("price_too_precise", "price_not_on_tick", "price_outside_range"),
     )
 }

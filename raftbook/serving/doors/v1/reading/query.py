@@ -185,6 +185,8 @@ PATH_PARAMETERS: Final[Mapping[str, Parameter]] = {
         ),
         _text_parameter("sender", SENDER_PATTERN, "alice", "The client's SenderCompID, such as alice or alice@desk2."),
         _text_parameter("target", IDENTIFIER_PATTERN, "RAFTBOOK", "The client's TargetCompID, such as RAFTBOOK."),
+        _text_parameter("question", SYMBOL_PATTERN, "RACE", "The name of the question."),
+        integer_parameter("trade_id", "The id of the trade.", minimum=1),
         _text_parameter("node_id", NODE_ID_PATTERN, "n4", "The id of the node."),
         integer_parameter("sequence", "The `origin_sequence` from the report of the submission.", minimum=1),
     )

@@ -1,0 +1,434 @@
+"""Adjustments: corrections of trades and settlements, and dividends (SEMANTICS.md, rules 65 to 68).
+
+Nothing is rewritten. Each command leads to a plan: a record, and movements of money. A plan is carried out whole, or
+refused whole. Making a plan changes nothing, so a dry run shows the very plan that the command would have.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+from raftbook.engine.contracts import price_of_result
+from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
+from raftbook.engine.questions import enter_prices, named_answers, prices_of
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, NONE, SELL
+from raftbook.vocabulary.commands import CorrectQuestion, CorrectSettlement, CorrectTrade, PayDividend
+from raftbook.vocabulary.events import Fill, FillCorrection
+from raftbook.vocabulary.records import AdjustmentRecord
+from raftbook.vocabulary.types import (
+    MAX_INTEGER,
+    POWERS_OF_TEN,
+    AdjustmentType,
+    Cause,
+    EventKind,
+    Number,
+    Reason,
+    Side,
+)
+
+if TYPE_CHECKING:
+    from raftbook.engine.instrument.contract import Contract
+    from raftbook.engine.instrument.listing import Settlement
+    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.state import State
+    from raftbook.vocabulary.events import Trade
+    from raftbook.vocabulary.records import Instrument
+
+Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend
+
+_MOST_NAMED: Final = 100
+"""A refusal names so many accounts that lack money."""
+_NO_SUCH_TRADE: Final = Refusal(Reason.UNKNOWN_TRADE, "there was no such trade, or the history no longer has it")
+_BEYOND_64_BITS: Final = Refusal(Reason.OUT_OF_RANGE, "an amount or a position would not fit 64 bits")
+_TOO_MANY: Final = Refusal(
+    Reason.TOO_MANY_ADJUSTMENTS, "the exchange has as many corrections and dividends as it can keep; use transfers"
+)
+
+
+class Movement(NamedTuple):
+    """The account gets so many units of the asset, or pays them if they are negative."""
+
+    account: str
+    asset: str
+    units: int
+    cause: Cause
+    symbol: str | None
+    order_id: int | None
+
+
+class Shortfall(NamedTuple):
+    """What an account lacks for a plan."""
+
+    account: str
+    asset: str
+    amount: Number
+
+
+@final
+class Plan:
+    """What an adjustment would do. With `is_duplicate`, it has only the record of the first time.
+
+    `prices` are new results of contracts, by symbol. `fills` are the two sides of a trade that is taken back, and
+    `positions` the positions that their accounts then have in its `contract`.
+    """
+
+    __slots__ = ("contract", "fills", "is_duplicate", "movements", "positions", "prices", "record")
+
+    def __init__(self, record: AdjustmentRecord, *, is_duplicate: bool = False) -> None:
+        self.record = record
+        self.is_duplicate = is_duplicate
+        self.movements: list[Movement] = []
+        self.prices: dict[str, int] = {}
+        self.fills: list[tuple[FillCorrection, Fill]] = []
+        self.contract: Contract | None = None
+        self.positions: dict[str, int] = {}
+
+    def move(
+        self, account: str, asset: str, units: int, cause: Cause, symbol: str | None, order_id: int | None = None
+    ) -> None:
+        if units != 0:
+            self.movements.append(Movement(account, asset, units, cause, symbol, order_id))
+
+    def totals(self) -> dict[tuple[str, str], int]:
+        """What each account gets in all, by account and asset."""
+        totals: dict[tuple[str, str], int] = {}
+        for movement in self.movements:
+            key = movement.account, movement.asset
+            totals[key] = totals.get(key, 0) + movement.units
+        return totals
+
+
+def adjust(state: State, command: Adjustment) -> None:
+    """O(1) for a trade, O(holders) for a settlement, and O(accounts log accounts) for a dividend."""
+    plan = plan_of(state, command)
+    refusal = refusal_of_plan(state, plan) if isinstance(plan, Plan) else plan
+    if refusal is not None:
+        state.refuse(refusal.reason, refusal.detail, state.books.get(getattr(command, "symbol", None) or ""))
+        return
+    assert isinstance(plan, Plan)
+    journal, record = state.journal, plan.record
+    journal.changed(ADJUSTMENT_MADE, record, plan.is_duplicate)
+    if plan.is_duplicate:
+        return
+    state.adjustments.add(record)
+    for event, fill in plan.fills:
+        assert isinstance(command, CorrectTrade)
+        journal.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
+    enter_prices(state, plan.prices)
+    for (name, asset), units in plan.totals().items():
+        balance = state.funds.balance(state.registry.account(name), asset)
+        amount: int = balance.amount  # Compiled, its own type holds only 64 bits.
+        balance.amount = amount + units
+    if plan.contract is not None:
+        _change_positions(plan, plan.contract)
+    for movement in plan.movements:
+        journal.note_long_work()
+        journal.changed(
+            MONEY_MOVED,
+            record.adjustment_id,
+            movement.cause,
+            movement.account,
+            movement.asset,
+            Number(movement.units, state.funds.assets[movement.asset].decimals),
+            record.explanation,
+            movement.symbol,
+            record.trade_id,
+            movement.order_id,
+            record.asset,
+            record.reference,
+        )
+
+
+def _change_positions(plan: Plan, contract: Contract) -> None:
+    for name, quantity in plan.positions.items():
+        got = sum([one.units for one in plan.movements if one.account == name and one.order_id is not None])
+        position = contract.positions[name]
+        contract.set_position(position, quantity, capped(position.paid - got))
+    contract.collateral = contract.owed()
+
+
+def refusal_of_plan(state: State, plan: Plan) -> Refusal | None:
+    """Why the plan cannot be carried out now."""
+    if plan.is_duplicate:
+        return None
+    if len(state.adjustments.records) >= KEPT_IN_ALL * state.registry.closed.kept:
+        return _TOO_MANY
+    if any(abs(movement.units) > MAX_INTEGER for movement in plan.movements):
+        return _BEYOND_64_BITS
+    lacking = shortfalls_of(state, plan)
+    if not lacking:
+        return None
+    named = [f"{one.account} lacks {decimal_text(*one.amount)} {one.asset}" for one in lacking[:_MOST_NAMED]]
+    more = f", and {len(lacking) - _MOST_NAMED} more that a dry run lists" if len(lacking) > _MOST_NAMED else ""
+    advice = "nothing was moved. Cancel orders of such an account, or give it money or credit, and try again"
+    return Refusal(Reason.INSUFFICIENT_FUNDS, f"{', '.join(named)}{more}; {advice}")
+
+
+def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
+    """Sorted by account and asset. With another position, the orders of an account may hold more or less."""
+    changes = plan.totals()
+    if plan.contract is not None:
+        asset = state.instruments[plan.record.symbol or ""].quote_asset or ""
+        for name, quantity in plan.positions.items():
+            position = plan.contract.positions[name]
+            more_held = plan.contract.needed(quantity, position.exposure) - position.held
+            changes[name, asset] = changes.get((name, asset), 0) - more_held
+    found: list[Shortfall] = []
+    for (name, asset), change in changes.items():
+        state.journal.note_long_work()
+        account = state.registry.accounts.get(name)
+        balance = None if account is None else account.balances.get(asset)
+        free: int = 0
+        if balance is not None:
+            free = balance.free
+        if free + change < 0:
+            found.append(Shortfall(name, asset, Number(-free - change, state.funds.assets[asset].decimals)))
+    return sorted(found)
+
+
+def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
+    """What the command would do. `refusal_of_plan` says whether it can be done."""
+    if isinstance(command, CorrectTrade):
+        return _plan_of_trade(state, command)
+    if isinstance(command, CorrectSettlement):
+        return _plan_of_settlement(state, command)
+    if isinstance(command, CorrectQuestion):
+        return _plan_of_question(state, command)
+    return _plan_of_dividend(state, command)
+
+
+def _record(state: State, adjustment_type: AdjustmentType, explanation: str | None) -> AdjustmentRecord:
+    return AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.journal.time, explanation)
+
+
+# --- Trades ----------------------------------------------------------------------------------------------------------
+
+
+def with_trade(command: CorrectTrade, trade: Trade, instrument: Instrument) -> CorrectTrade:
+    """The command with the terms of the trade that it takes back."""
+    assert command.trade_id == trade.trade_id, "the command names another trade"
+    return command._replace(
+        symbol=trade.symbol,
+        trade_log_index=trade.log_index,
+        trade_price=Number(trade.price + instrument.floor, instrument.price_decimals),
+        trade_quantity=Number(trade.quantity, instrument.quantity_decimals),
+        taker_side=trade.taker_side,
+        auction=trade.auction or None,
+        maker_account=trade.maker_account,
+        maker_order_id=trade.maker_order_id,
+        maker_client_order_id=trade.maker_client_order_id,
+        maker_fee=trade.maker_fee,
+        taker_account=trade.taker_account,
+        taker_order_id=trade.taker_order_id,
+        taker_client_order_id=trade.taker_client_order_id,
+        taker_fee=trade.taker_fee,
+    )
+
+
+def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
+    known = state.adjustments.of_trade(command.trade_id)
+    if known is not None:
+        return Plan(known, is_duplicate=True)
+    book = state.books.get(command.symbol or "")
+    last_trade_id: int = state.journal.last_trade_id
+    if book is None or book.last_trade == NONE or command.trade_id > last_trade_id or command.trade_log_index is None:
+        return _NO_SUCH_TRADE
+    if book.settlement_price is not None:
+        return Refusal(Reason.ALREADY_SETTLED, f"{book.symbol} is settled, so its trades stand; use transfers")
+    terms = _units_of_trade(book, command)
+    if terms is None:
+        return _NO_SUCH_TRADE
+    price, quantity = terms
+    instrument, contract = book.instrument, book.listing.contract
+    record = _record(state, AdjustmentType.TRADE, command.explanation)._replace(
+        symbol=book.symbol,
+        trade_id=command.trade_id,
+        price=Number(price + instrument.floor, instrument.price_decimals),
+        quantity=Number(quantity, instrument.quantity_decimals),
+    )
+    plan = Plan(record)
+    plan.contract = contract
+    for is_maker in (True, False):
+        if not _add_side(
+            state, plan, book, command, Fill(command.trade_id, price, quantity, is_maker, False, None, None)
+        ):
+            return _NO_SUCH_TRADE
+    for name, position in plan.positions.items():
+        assert contract is not None
+        exposure = contract.positions[name].exposure
+        if max(exposure.buy_leaves + position, exposure.sell_leaves - position) > MAX_INTEGER:
+            return _BEYOND_64_BITS
+    return plan
+
+
+def _units_of_trade(book: OrderBook, command: CorrectTrade) -> tuple[int, int] | None:
+    """Its price from the floor, and its quantity. None unless a trade of the instrument can have them."""
+    instrument, contract = book.instrument, book.listing.contract
+    if command.trade_price is None or command.trade_quantity is None:
+        return None
+    price = command.trade_price.to_units(instrument.price_decimals)
+    quantity = command.trade_quantity.to_units(instrument.quantity_decimals)
+    if price is None or quantity is None or price % instrument.tick_size or quantity % instrument.lot_size:
+        return None
+    price -= instrument.floor
+    is_in_range = price > 0 if contract is None else contract.allows(price, True)
+    return (price, quantity) if is_in_range and max(price, 1) * quantity <= MAX_INTEGER else None
+
+
+def _add_side(state: State, plan: Plan, book: OrderBook, command: CorrectTrade, fill: Fill) -> bool:
+    """Adds one side of the trade to the plan. Returns False unless a trade of the instrument can have this side."""
+    record, settlement, contract = plan.record, book.listing.settlement, book.listing.contract
+    role = "maker" if fill.is_maker else "taker"
+    account, order_id, name, fee = [
+        getattr(command, f"{role}_{field}") for field in ("account", "order_id", "client_order_id", "fee")
+    ]
+    if account is None or order_id is None or name is None or command.taker_side is None:
+        return False
+    side = Side(BUY + SELL - command.taker_side) if fill.is_maker else command.taker_side
+    if fee is not None:
+        if settlement is None:
+            return False
+        asset = settlement.base_asset if settlement.pays_in_base(int(side)) else settlement.quote_asset
+        decimals = state.funds.assets[asset].decimals
+        position = None if contract is None else contract.positions.get(account)
+        if fee.decimals != decimals or (contract is not None and (position is None or not position.has_traded)):
+            return False
+        sold = fill.quantity if side is Side.SELL else -fill.quantity
+        if command.maker_account == command.taker_account:
+            sold = 0
+        _give_back(plan, settlement, account, order_id, sold, fill.price)
+        plan.move(account, asset, fee.mantissa, Cause.FEE_CORRECTION, book.symbol, order_id)
+        plan.move(book.instrument.fee_account or "", asset, -fee.mantissa, Cause.FEE_CORRECTION, book.symbol)
+        fill = fill._replace(fee=fee, fee_asset=None if settlement.base_fee_balance is None else asset)
+    if (command.maker_fee is None) != (command.taker_fee is None) or (contract is not None and fee is None):
+        return False
+    assert record.price is not None
+    assert record.quantity is not None
+    event = FillCorrection(
+        EventKind.FILL_CORRECTED,
+        state.journal.log_index,
+        state.journal.time,
+        record.adjustment_id,
+        book.symbol,
+        command.trade_id,
+        account,
+        order_id,
+        name,
+        side,
+        record.price,
+        record.quantity,
+        command.explanation,
+        fill.is_maker,
+    )
+    plan.fills.append((event, fill._replace(auction=command.auction is not None)))
+    return True
+
+
+def _give_back(plan: Plan, settlement: Settlement, account: str, order_id: int, sold: int, price: int) -> None:
+    """The account buys back what it has `sold`, at the same price. `sold` is negative if it has bought."""
+    contract, symbol, cause = settlement.contract, plan.record.symbol, Cause.TRADE_CORRECTION
+    if contract is None:
+        factor: int = settlement.quote_factor
+        divisor: int = settlement.quote_divisor
+        plan.move(account, settlement.base_asset, settlement.base_units(sold), cause, symbol, order_id)
+        plan.move(account, settlement.quote_asset, -sold * price * factor // divisor, cause, symbol, order_id)
+    else:
+        before = contract.positions[account].quantity
+        plan.positions[account] = before + sold
+        plan.move(account, settlement.quote_asset, -contract.paid_in(before, sold, price), cause, symbol, order_id)
+
+
+# --- Settlements -----------------------------------------------------------------------------------------------------
+
+
+def _plan_of_settlement(state: State, command: CorrectSettlement) -> Plan | Refusal:
+    book = state.books.get(command.symbol)
+    if book is None:
+        return Refusal(Reason.UNKNOWN_SYMBOL, None)
+    price, instrument = price_of_result(book, command.price), book.instrument
+    if isinstance(price, Refusal):
+        return price
+    if instrument.question is not None:
+        detail = f"{book.symbol} is an answer of {instrument.question}; correct the winner of that question"
+        return Refusal(Reason.INVALID_QUESTION, detail)
+    record = _record(state, AdjustmentType.SETTLEMENT, command.explanation)._replace(
+        symbol=book.symbol,
+        price=Number(price + instrument.floor, instrument.price_decimals),
+        former_price=Number((book.settlement_price or 0) + instrument.floor, instrument.price_decimals),
+    )
+    return _plan_of_prices(state, record, {book.symbol: price})
+
+
+def _plan_of_question(state: State, command: CorrectQuestion) -> Plan | Refusal:
+    answers = named_answers(state, command.question, command.winner, command.void)
+    if isinstance(answers, Refusal):
+        return answers
+    record = _record(state, AdjustmentType.QUESTION, command.explanation)
+    record = record._replace(question=command.question, winner=command.winner)
+    return _plan_of_prices(state, record, prices_of(answers, command.question, command.winner))
+
+
+def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, int]) -> Plan | Refusal:
+    plan = Plan(record)
+    plan.prices = {symbol: price for symbol, price in prices.items() if state.books[symbol].settlement_price != price}
+    if not plan.prices:
+        known = state.adjustments.latest_like(record)
+        if known is None:
+            return Refusal(Reason.ALREADY_SETTLED, "this is the result that was entered; there is nothing to correct")
+        return Plan(known, is_duplicate=True)
+    changed = [symbol for symbol in plan.prices if state.books[symbol].settlement_price is not None]
+    if not changed:
+        return Refusal(Reason.NOT_SETTLED, "no result was entered that would change; settle it instead")
+    for symbol in changed:
+        settlement = state.books[symbol].listing.settlement
+        assert settlement is not None
+        contract, price = settlement.contract, prices[symbol]
+        assert contract is not None
+        if not contract.is_correctable(state.journal.time):
+            detail = (
+                "a result can be corrected for 30 days, if it was entered at feature level 6 or later; use transfers"
+            )
+            return Refusal(Reason.TOO_LATE_TO_CORRECT, detail)
+        if contract.holders:
+            return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
+        for account, quantity in contract.settled_positions:
+            units = contract.value(quantity, price) - contract.value(quantity, contract.settlement_price or 0)
+            plan.move(account, settlement.quote_asset, units, Cause.SETTLEMENT_CORRECTION, symbol)
+    return plan
+
+
+# --- Dividends -------------------------------------------------------------------------------------------------------
+
+
+def _plan_of_dividend(state: State, command: PayDividend) -> Plan | Refusal:
+    amount = command.amount.in_lowest_terms()
+    record = _record(state, AdjustmentType.DIVIDEND, None)._replace(
+        asset=command.asset,
+        amount=amount,
+        paid_asset=command.paid_asset,
+        from_account=command.from_account,
+        reference=command.reference,
+    )
+    known = state.adjustments.latest_like(record)
+    if known is not None:
+        if (known.amount, known.paid_asset, known.from_account) == (amount, command.paid_asset, command.from_account):
+            return Plan(known, is_duplicate=True)
+        detail = f"another dividend on {command.asset} has this reference; use a reference of its own for each"
+        return Refusal(Reason.DUPLICATE_REFERENCE, detail)
+    assets = state.funds.assets
+    for asset in (command.asset, command.paid_asset):
+        if asset not in assets:
+            return Refusal(Reason.UNKNOWN_ASSET, f"there is no asset {asset}")
+    factor = amount.mantissa * POWERS_OF_TEN[assets[command.paid_asset].decimals]
+    divisor = POWERS_OF_TEN[assets[command.asset].decimals + amount.decimals]
+    plan, total = Plan(record), 0
+    for name in sorted(state.registry.accounts):
+        balance = state.registry.accounts[name].balances.get(command.asset)
+        if balance is not None and name != command.from_account:
+            owned: int = balance.amount
+            units = owned * factor // divisor  # For a negative balance, this rounds what it pays up.
+            total += units
+            plan.move(name, command.paid_asset, units, Cause.DIVIDEND, None)
+    plan.move(command.from_account, command.paid_asset, -total, Cause.DIVIDEND, None)
+    return plan

@@ -1,0 +1,307 @@
+"""The naive engine's questions, corrections and dividends (rules 64 to 68).
+
+An adjustment is tried on the real balances, and undone if an account then has less than nothing free.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from fractions import Fraction
+from math import floor
+from typing import Any, NamedTuple
+
+from raftbook.trials.simulation.oracle.naive_contracts import NaiveContract, capped, width_of
+from raftbook.trials.simulation.oracle.naive_matching import set_status
+from raftbook.trials.simulation.oracle.naive_money import NS_PER_30_DAYS, FundedRecords
+from raftbook.trials.simulation.oracle.naive_records import LARGEST, NaiveBook, in_units, refuse_unless, value_of
+from raftbook.trials.simulation.oracle.naive_terms import from_floor, judge_instrument
+from raftbook.vocabulary.commands import (
+    AddInstrument,
+    AddQuestion,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
+    PayDividend,
+    SettleQuestion,
+)
+from raftbook.vocabulary.events import AdjustmentEvent, FillCorrection, MovementEvent, SettlementEvent
+from raftbook.vocabulary.records import AdjustmentRecord, Instrument
+from raftbook.vocabulary.types import AdjustmentType, Cause, EventKind, Number, Reason, Side, TradingStatus
+
+
+class _Movement(NamedTuple):
+    cause: Cause
+    account: str
+    asset: str
+    amount: int
+    symbol: str | None = None
+    order_id: int | None = None
+
+
+class NaiveAdjustments:
+    """`records` has all adjustments."""
+
+    def __init__(self, exchange: FundedRecords) -> None:
+        self._exchange, self._money = exchange, exchange.money
+        self.records: list[AdjustmentRecord] = []
+
+    # Settling, and questions.
+
+    def settle_at(self, symbol: str, price: int) -> None:
+        """A contract that was settled before only gets the price."""
+        exchange, contract = self._exchange, self._money.contracts[symbol]
+        if exchange.books[symbol].status is not TradingStatus.ENDED:
+            set_status(exchange, exchange.books[symbol], TradingStatus.ENDED)
+        if contract.settled_at is None:
+            self._money.settled.append(contract)
+            contract.last_positions = dict(contract.positions)
+            contract.settled_since = exchange.time if exchange.feature_level >= 6 else None
+        contract.settled_at = price
+        exchange.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price)
+
+    def answers(self, question: str) -> dict[str, NaiveContract]:
+        return {symbol: one for symbol, one in self._money.contracts.items() if one.instrument.question == question}
+
+    def instruments_of(self, command: AddQuestion) -> list[Instrument]:
+        refuse_unless(not self.answers(command.question), Reason.INSTRUMENT_EXISTS)
+        refuse_unless(2 <= len(command.answers) == len(set(command.answers)), Reason.INVALID_QUESTION)
+        shared = ("title", "quote_asset", "maker_fee", "taker_fee", "fee_account", "self_trades", "max_position")
+        terms: dict[str, Any] = {name: getattr(command, name) for name in shared}
+        terms |= {"floor_price": Number(0, 0), "cap_price": Number(1, 0)}
+        instruments = []
+        for symbol in (f"{command.question}-{answer}" for answer in command.answers):
+            refuse_unless(len(symbol) <= 24, Reason.INVALID_QUESTION)
+            refuse_unless(symbol not in self._exchange.books, Reason.INSTRUMENT_EXISTS)
+            added = AddInstrument(symbol, 2, 0, Number(1, 2), Number(1, 0), **terms)
+            instruments.append(judge_instrument(added, self._money.assets)._replace(question=command.question))
+        return instruments
+
+    def _named_answers(self, command: SettleQuestion | CorrectQuestion) -> dict[str, int | None]:
+        """The result of each answer so far."""
+        answers = self.answers(command.question)
+        refuse_unless(bool(answers), Reason.UNKNOWN_QUESTION)
+        is_answer = f"{command.question}-{command.winner}" in answers
+        refuse_unless(command.winner is None if command.void else is_answer, Reason.INVALID_QUESTION)
+        return {symbol: contract.settled_at for symbol, contract in answers.items()}
+
+    def settle_question(self, command: SettleQuestion) -> None:
+        results = self._named_answers(command)
+        left = [symbol for symbol, price in results.items() if price is None]
+        won = [symbol for symbol, price in results.items() if price == 100]
+        winner = f"{command.question}-{command.winner}"
+        if not left and won == ([] if command.void else [winner]):
+            for symbol, price in results.items():
+                self._exchange.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price, duplicate=True)
+            return
+        refuse_unless(bool(left) if command.void else winner in left, Reason.ALREADY_SETTLED)
+        refuse_unless(not command.void or len(left) > 1, Reason.INVALID_QUESTION)
+        for symbol, price in _shares(left, command).items():
+            self.settle_at(symbol, price)
+
+    # What all adjustments share.
+
+    def _new(self, adjustment_type: AdjustmentType, **fields: Any) -> AdjustmentRecord:
+        return AdjustmentRecord(len(self.records) + 1, adjustment_type, self._exchange.time, **fields)
+
+    def _last(self, **fields: object) -> AdjustmentRecord | None:
+        found = [one for one in self.records if all(getattr(one, name) == value for name, value in fields.items())]
+        return found[-1] if found else None
+
+    def _repeat(self, record: AdjustmentRecord) -> None:
+        self._exchange.tell(AdjustmentEvent, EventKind.ADJUSTMENT_MADE, record, duplicate=True)
+
+    def _accept(
+        self, record: AdjustmentRecord, movements: list[_Movement], contract: NaiveContract | None = None
+    ) -> None:
+        """`contract` takes the place of the one of its symbol."""
+        money = self._money
+        refuse_unless(len(self.records) < 50 * self._exchange.closed_orders_kept, Reason.TOO_MANY_ADJUSTMENTS)
+        refuse_unless(all(abs(one.amount) <= LARGEST for one in movements), Reason.OUT_OF_RANGE)
+        before = money.balances.copy(), money.contracts.copy()
+        for one in movements:
+            money.balances[one.account, one.asset] += one.amount
+        if contract is not None:
+            money.contracts[contract.instrument.symbol] = contract
+        is_covered = all(money.free(*key) >= 0 for key in [*money.balances])
+        if not is_covered:
+            money.balances, money.contracts = before
+        refuse_unless(is_covered, Reason.INSUFFICIENT_FUNDS)
+        self.records.append(record)
+        self._exchange.tell(AdjustmentEvent, EventKind.ADJUSTMENT_MADE, record)
+
+    def _tell_movements(self, record: AdjustmentRecord, movements: list[_Movement]) -> None:
+        for cause, account, asset, units, symbol, order_id in movements:
+            if units:
+                moved = (record.adjustment_id, cause, account, asset, Number(units, self._money.assets[asset]))
+                about = (record.explanation, symbol, record.trade_id, order_id, record.asset, record.reference)
+                self._exchange.tell(MovementEvent, EventKind.MONEY_MOVED, *moved, *about)
+
+    # Trades.
+
+    def correct_trade(self, command: CorrectTrade) -> None:
+        if known := self._last(trade_id=command.trade_id):
+            self._repeat(known)
+            return
+        exchange, terms = self._exchange, command._asdict()
+        book = exchange.books.get(command.symbol or "")
+        has_traded = book is not None and book.last_price is not None and command.trade_id <= exchange.trade_count
+        refuse_unless(has_traded and command.trade_log_index is not None, Reason.UNKNOWN_TRADE)
+        assert book is not None
+        instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
+        refuse_unless(contract is None or contract.settled_at is None, Reason.ALREADY_SETTLED)
+        price, quantity = self._units_of(book, command)
+        told = (
+            Number(price + instrument.floor, instrument.price_decimals),
+            Number(quantity, instrument.quantity_decimals),
+        )
+        about = {"symbol": command.symbol, "trade_id": command.trade_id, "price": told[0], "quantity": told[1]}
+        record = self._new(AdjustmentType.TRADE, explanation=command.explanation, **about)
+        if contract is not None:
+            contract = replace(contract, positions=dict(contract.positions), paid=dict(contract.paid))
+        sides = {"taker": command.taker_side, "maker": Side.SELL if command.taker_side is Side.BUY else Side.BUY}
+        movements: list[_Movement] = []
+        for role in ("maker", "taker"):
+            if terms[f"{role}_fee"] is not None:
+                movements += self._undo(book, contract, command, role, (price, quantity), buys=sides[role] is Side.SELL)
+        if contract is not None:
+            for account in dict.fromkeys((terms["maker_account"], terms["taker_account"])):
+                got = sum(one.amount for one in movements if one.account == account and one.order_id)
+                contract.paid[account] = capped(contract.paid[account] - got)
+                live = [order for order in exchange.live(account) if exchange.book_of(order) is book]
+                refuse_unless(contract.position_fits(account, live), Reason.OUT_OF_RANGE)
+        self._accept(record, movements, contract)
+        exchange.correction = command
+        for role in ("maker", "taker"):
+            party = [terms[f"{role}_{name}"] for name in ("account", "order_id", "client_order_id")]
+            fields = (record.adjustment_id, command.symbol, command.trade_id, *party, sides[role], *told)
+            exchange.tell(FillCorrection, EventKind.FILL_CORRECTED, *fields, command.explanation, role == "maker")
+        self._tell_movements(record, movements)
+
+    def _units_of(self, book: NaiveBook, command: CorrectTrade) -> tuple[int, int]:
+        """The price from the floor, and the quantity. It refuses terms that no trade of the instrument can have."""
+        instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
+        lacking = {name for name, value in command._asdict().items() if value is None} - {"not_after", "auction"}
+        may_lack: list[set[str]] = [] if instrument.quote_asset is None else [set()]
+        may_lack += [{"maker_fee", "taker_fee"}] if contract is None else []
+        refuse_unless(lacking in may_lack, Reason.UNKNOWN_TRADE)
+        assert command.trade_price is not None
+        assert command.trade_quantity is not None
+        price = in_units(command.trade_price, instrument.price_decimals, Reason.UNKNOWN_TRADE) - instrument.floor
+        quantity = in_units(command.trade_quantity, instrument.quantity_decimals, Reason.UNKNOWN_TRADE)
+        for holds in (
+            price % instrument.tick_size == quantity % instrument.lot_size == 0,
+            price > 0 if contract is None else 0 <= price <= width_of(instrument),
+            max(quantity, price * quantity) <= LARGEST,
+            contract is None or {command.maker_account, command.taker_account} <= contract.positions.keys(),
+        ):
+            refuse_unless(holds, Reason.UNKNOWN_TRADE)
+        return price, quantity
+
+    def _undo(
+        self,
+        book: NaiveBook,
+        contract: NaiveContract | None,
+        command: CorrectTrade,
+        role: str,
+        terms: tuple[int, int],
+        *,
+        buys: bool,
+    ) -> list[_Movement]:
+        """One side of the opposite trade, and its fee."""
+        instrument, money, (price, quantity) = book.instrument, self._money, terms
+        account, order_id, fee = (getattr(command, f"{role}_{name}") for name in ("account", "order_id", "fee"))
+        base, quote, sign = instrument.base_asset or "", instrument.quote_asset or "", 1 if buys else -1
+        fee_asset = base if instrument.fee_asset and not buys else quote
+        refuse_unless(fee.decimals == money.assets[fee_asset], Reason.UNKNOWN_TRADE)
+        if command.maker_account == command.taker_account:
+            amounts = {}
+        elif contract is None:
+            amounts = {base: sign * money.in_base(book, quantity), quote: -sign * money.cost(book, price, quantity)}
+        else:
+            closed = min(quantity, max(0, -sign * contract.positions[account]))
+            amounts = {quote: contract.width_times(closed) - contract.stake(price, quantity, buys=buys)}
+            contract.positions[account] += sign * quantity
+        symbol = instrument.symbol
+        return [
+            *(_Movement(Cause.TRADE_CORRECTION, account, *amount, symbol, order_id) for amount in amounts.items()),
+            _Movement(Cause.FEE_CORRECTION, account, fee_asset, fee.mantissa, symbol, order_id),
+            _Movement(Cause.FEE_CORRECTION, instrument.fee_account or "", fee_asset, -fee.mantissa, symbol),
+        ]
+
+    # Results.
+
+    def correct_settlement(self, book: NaiveBook, command: CorrectSettlement) -> None:
+        instrument = book.instrument
+        refuse_unless(instrument.is_contract, Reason.INVALID_INSTRUMENT)
+        price = from_floor(instrument, command.price)
+        refuse_unless(0 <= price <= width_of(instrument), Reason.PRICE_OUTSIDE_RANGE)
+        refuse_unless(instrument.question is None, Reason.INVALID_QUESTION)
+        former = self._money.contracts[command.symbol].settled_at or 0
+        new, old = (Number(instrument.floor + one, instrument.price_decimals) for one in (price, former))
+        fields = {"explanation": command.explanation, "symbol": command.symbol, "price": new, "former_price": old}
+        known = self._last(adjustment_type=AdjustmentType.SETTLEMENT, symbol=command.symbol)
+        self._correct(self._new(AdjustmentType.SETTLEMENT, **fields), known, {command.symbol: price})
+
+    def correct_question(self, command: CorrectQuestion) -> None:
+        prices = _shares([*self._named_answers(command)], command)
+        fields = {"explanation": command.explanation, "question": command.question, "winner": command.winner}
+        self._correct(self._new(AdjustmentType.QUESTION, **fields), self._last(question=command.question), prices)
+
+    def _correct(self, record: AdjustmentRecord, known: AdjustmentRecord | None, prices: dict[str, int]) -> None:
+        contracts = {symbol: self._money.contracts[symbol] for symbol in prices}
+        differing = [symbol for symbol, price in prices.items() if contracts[symbol].settled_at != price]
+        if not differing:
+            refuse_unless(known is not None, Reason.ALREADY_SETTLED)
+            assert known is not None
+            self._repeat(known)
+            return
+        changed = [symbol for symbol in differing if contracts[symbol].settled_at is not None]
+        refuse_unless(bool(changed), Reason.NOT_SETTLED)
+        if all(one.settled_at is not None for one in contracts.values()):
+            ends = [one.settled_since + NS_PER_30_DAYS for one in contracts.values() if one.settled_since is not None]
+            refuse_unless(any(self._exchange.time <= end for end in ends), Reason.TOO_LATE_TO_CORRECT)
+        refuse_unless(not any(contracts[symbol].positions for symbol in changed), Reason.NOT_SETTLED)
+        movements = []
+        for symbol in changed:
+            contract = contracts[symbol]
+            for account, position in contract.last_positions.items():
+                new, old = (
+                    contract.stake(price or 0, abs(position), buys=position > 0)
+                    for price in (prices[symbol], contract.settled_at)
+                )
+                asset = contract.instrument.quote_asset or ""
+                movements.append(_Movement(Cause.SETTLEMENT_CORRECTION, account, asset, new - old, symbol))
+        self._accept(record, movements)
+        for symbol in differing:
+            self.settle_at(symbol, prices[symbol])
+        self._tell_movements(record, movements)
+
+    # Dividends.
+
+    def pay_dividend(self, command: PayDividend) -> None:
+        asset, amount, paid_asset, payer, reference, _ = command
+        if known := self._last(asset=asset, reference=reference):
+            first = value_of(known.amount), known.paid_asset, known.from_account
+            refuse_unless(first == (value_of(amount), paid_asset, payer), Reason.DUPLICATE_REFERENCE)
+            self._repeat(known)
+            return
+        decimals = self._money.assets
+        refuse_unless(asset in decimals and paid_asset in decimals, Reason.UNKNOWN_ASSET)
+        rate = Fraction(amount.mantissa, 10**amount.decimals) * 10 ** decimals[paid_asset] / 10 ** decimals[asset]
+        movements = [
+            _Movement(Cause.DIVIDEND, account, paid_asset, floor(balance * rate))
+            for (account, of_asset), balance in sorted(self._money.balances.items())
+            if of_asset == asset and account != payer
+        ]
+        movements.append(_Movement(Cause.DIVIDEND, payer, paid_asset, -sum(one.amount for one in movements)))
+        terms = {"asset": asset, "paid_asset": paid_asset, "from_account": payer, "reference": reference}
+        record = self._new(AdjustmentType.DIVIDEND, amount=amount.in_lowest_terms(), **terms)
+        self._accept(record, movements)
+        self._tell_movements(record, movements)
+
+
+def _shares(symbols: list[str], command: SettleQuestion | CorrectQuestion) -> dict[str, int]:
+    """The hundred ticks are dealt out one by one, to the winner or to all in turn."""
+    takers = symbols if command.void else [f"{command.question}-{command.winner}"]
+    dealt = [takers[tick % len(takers)] for tick in range(100)]
+    return {symbol: dealt.count(symbol) for symbol in symbols}

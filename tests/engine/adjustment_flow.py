@@ -1,0 +1,199 @@
+"""Questions, contracts, corrections, dividends and limits on positions. They go between other commands."""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import TYPE_CHECKING, Final
+
+from raftbook.engine import (
+    AddInstrument,
+    AddQuestion,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
+    ListType,
+    NewList,
+    NewOrder,
+    Number,
+    OrderType,
+    PayDividend,
+    ReplaceOrder,
+    SelfTrades,
+    SetLimits,
+    SetStatus,
+    Settle,
+    SettleQuestion,
+    Side,
+    TimeInForce,
+    TradingStatus,
+    Withdraw,
+    with_trade,
+)
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
+from tests.engine.dense_flow import ACCOUNTS
+from tests.engine.money_flow import ASSETS, FEES, QUOTE, UNKNOWN_ASSET
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from raftbook.engine import Command, Exchange, Instrument
+
+ANSWERS: Final = ("ANN", "BEN", "CAT")
+OF_ADJUSTMENTS: Final = (
+    *("adjustment_made", "fill_corrected", "money_moved"),
+    *(f"{kind}_rejected: position_limit" for kind in ("order", "list", "replace")),
+    *(f"adjustment_rejected: {reason}" for reason in ("insufficient_funds", "unknown_trade", "already_settled")),
+    *(f"adjustment_rejected: {reason}" for reason in ("not_settled", "too_late_to_correct", "duplicate_reference")),
+    *(f"{kind}_rejected: invalid_question" for kind in ("instrument", "settle", "adjustment")),
+)
+"""What such a flow must lead to, as `side_by_side.names_of` calls it."""
+_ODD_TERMS: Final = (
+    *({name: None} for name in CorrectTrade._fields[3:]),
+    *({"trade_price": Number(mantissa, 7)} for mantissa in (1, -(10**7), MAX_INTEGER)),
+    *({"trade_quantity": Number(mantissa, decimals)} for mantissa, decimals in ((1, 9), (2**62, 0), (2**40, 0))),
+    *({"taker_fee": Number(1, 9)}, {"maker_account": "nobody"}, {"trade_id": MAX_INTEGER}, {"symbol": "ACME"}),
+)
+
+
+class AdjustmentFlow:
+    """It trades its own contracts, and corrects the trades of all instruments."""
+
+    def __init__(self, numbers: Random) -> None:
+        self._numbers = numbers
+        self._names = count(1)
+        self._questions = ["NONE"]
+        self._contracts: list[str] = []
+
+    def elapsed(self) -> int:
+        return self._numbers.choice((15, 30, 31)) * DAY_NS if self._numbers.random() < 0.015 else 0
+
+    def commands(self, exchange: Exchange) -> list[Command]:
+        """Those for the next entry."""
+        self._exchange = exchange
+        own = [one for one in exchange.instruments.values() if one.is_contract]
+        self._open = [one for one in own if exchange.statuses[one.symbol] is TradingStatus.TRADING]
+        if not self._open:
+            return [self._question(), self._contract()]
+        kinds = {self._order: 30, self._list: 4, self._replace: 4, self._correct_trade: 12, self._limit: 3}
+        kinds |= {self._settle_question: 1, self._settle: 2, self._correct_result: 7, self._dividend: 4}
+        kinds |= {self._withdraw: 1, self._question: 1, self._contract: 0.5}
+        drawn = [kind() for kind in self._numbers.choices([*kinds], [*kinds.values()], k=self._numbers.randrange(4))]
+        return [command for one in drawn for command in (one if isinstance(one, list) else [one])]
+
+    def _fees(self) -> dict[str, object]:
+        choice = self._numbers.choice
+        maker = choice(FEES)
+        maker = Number(maker.mantissa * choice((1, -1)), maker.decimals)
+        fees = {"maker_fee": maker, "taker_fee": choice(FEES), "fee_account": choice((None, "alice"))}
+        return fees | {"max_position": choice((None, Number(9, 0), Number(30, 0)))}
+
+    def _question(self) -> AddQuestion:
+        choice, name = self._numbers.choice, f"Q{next(self._names)}"
+        added = AddQuestion(name, "Who wins?", ANSWERS[: choice((2, 3, 3))], QUOTE, **self._fees())
+        if self._numbers.random() < 0.6:
+            self._questions.append(name)
+            return added._replace(self_trades=choice((None, SelfTrades.FORBIDDEN)))
+        odd = ({"answers": ("ANN",)}, {"answers": ("ANN", "ANN")}, {"answers": ("ANN", "B" * 23)})
+        return added._replace(**choice((*odd, {"question": self._questions[-1]}, {"quote_asset": UNKNOWN_ASSET})))
+
+    def _contract(self) -> AddInstrument:
+        self._contracts.append(f"C{next(self._names)}")
+        floor, one = self._numbers.choice((0, -4)), Number(1, 0)
+        bounds = {"floor_price": Number(floor, 0), "cap_price": Number(floor + 10, 0)}
+        return AddInstrument(self._contracts[-1], 0, 0, one, one, quote_asset=QUOTE, **bounds, **self._fees())
+
+    def _price(self, contract: Instrument, tenths: int) -> Number:
+        return Number(contract.floor + contract.width * tenths // 10, contract.price_decimals)
+
+    def _order(self) -> NewOrder:
+        choice, contract = self._numbers.choice, self._numbers.choice(self._open[-4:])
+        names = contract.symbol, choice(ACCOUNTS), f"j{next(self._names)}", choice(tuple(Side))
+        terms = self._price(contract, choice((4, 5, 6))), Number(choice((1, 2, 5, 8)), 0)
+        return NewOrder(*names, OrderType.LIMIT, TimeInForce.GTC, *terms)
+
+    def _list(self) -> NewList:
+        entry = self._order()
+        contract, side = self._exchange.instruments[entry.symbol], self._numbers.choice(tuple(Side))
+        first, second = (entry._replace(client_order_id=f"j{next(self._names)}", side=side) for _ in range(2))
+        pair = first, second._replace(order_type=OrderType.STOP_LIMIT, stop_price=self._price(contract, 5))
+        kind, orders = self._numbers.choice(((ListType.OCO, pair), (ListType.OTOCO, (entry, *pair))))
+        return NewList(entry.symbol, entry.account, f"j{next(self._names)}", kind, orders)
+
+    def _replace(self) -> list[Command]:
+        live = [one for one in self._exchange.orders() if self._exchange.instruments[one.symbol].max_position]
+        if not live:
+            return []
+        order = self._numbers.choice(live)
+        instrument = self._exchange.instruments[order.symbol]
+        units = max(0, min(order.quantity + self._numbers.choice((-1, 1, 9)) * instrument.lot_size, MAX_INTEGER))
+        return [ReplaceOrder(order.account, order.order_id, None, None, Number(units, instrument.quantity_decimals))]
+
+    def _limit(self) -> SetLimits:
+        """Outside contracts, it is close to what an account has."""
+        choice = self._numbers.choice
+        instrument = choice([*[*self._exchange.instruments.values()][:2], choice(self._open)])
+        owned = [one.balance for one in self._exchange.balances(None, instrument.base_asset or "NONE")]
+        mantissa, decimals = choice([*owned, Number(0, 0)])
+        units = abs(mantissa) * 10**instrument.quantity_decimals // 10**decimals
+        most = min(units + choice((0, 3, 12, 40)) * instrument.lot_size, MAX_INTEGER)
+        return SetLimits(instrument.symbol, max_position=Number(most, instrument.quantity_decimals))
+
+    def _withdraw(self) -> list[Command]:
+        """All that an account has free of an asset, or a half of it."""
+        found = [one for one in self._exchange.balances() if one.free.mantissa > 1]
+        if not found:
+            return []
+        one = self._numbers.choice(found)
+        amount = Number(one.free.mantissa // self._numbers.choice((1, 2)), one.free.decimals)
+        return [Withdraw(one.account, one.asset, amount, f"j{next(self._names)}")]
+
+    def _correct_trade(self) -> CorrectTrade:
+        choice, exchange = self._numbers.choice, self._exchange
+        trades = sorted((decode_trade(raw) for book in exchange.books.values() for raw in book.trades), key=_trade_id)
+        if not trades:
+            return CorrectTrade(1, "mistyped")
+        trade = choice(trades[choice((0, -6, -6)) :])
+        command = with_trade(CorrectTrade(trade.trade_id, 'the "price"'), trade, exchange.instruments[trade.symbol])
+        return command._replace(**choice(_ODD_TERMS)) if self._numbers.random() < 0.2 else command
+
+    def _result(self) -> dict[str, object]:
+        results = [{"winner": name} for name in ANSWERS * 2] + [{"void": True}] * 2
+        return self._numbers.choice([*results, {}, {"winner": "ANN", "void": True}])
+
+    def _settle_question(self) -> SettleQuestion:
+        return SettleQuestion(self._numbers.choice(self._questions[-3:]), **self._result())
+
+    def _any_contract(self) -> tuple[str, Number]:
+        choice = self._numbers.choice
+        instruments = [*self._exchange.instruments.values()]
+        contract = choice([*instruments[-5:], self._exchange.instruments.get(choice(self._contracts), instruments[0])])
+        return contract.symbol, choice(
+            [*(self._price(contract, tenths) for tenths in (0, 0, 0, 3, 10, 11)), Number(1, 5)]
+        )
+
+    def _settle(self) -> list[Command]:
+        """Sometimes a correction follows before the holders are paid."""
+        symbol, price = self._any_contract()
+        commands = [SetStatus(symbol, TradingStatus.HALTED), Settle(symbol, price)]
+        return [*commands, self._numbers.choice((Settle(symbol, price), CorrectSettlement(symbol, Number(1, 0), "x")))]
+
+    def _correct_result(self) -> Command:
+        choice = self._numbers.choice
+        if self._numbers.random() < 0.5:
+            return CorrectQuestion(choice(self._questions[choice((0, -3)) :]), "another winner", **self._result())
+        if self._numbers.random() < 0.7:
+            return CorrectSettlement(choice(self._contracts), Number(choice((0, 1, 6)), 0), "another result")
+        return CorrectSettlement(*self._any_contract(), "another result")
+
+    def _dividend(self) -> PayDividend:
+        choice = self._numbers.choice
+        amount = choice((Number(1, 2), Number(10, 3), Number(1, 7), Number(333, 4), Number(50, 0), Number(2**62, 0)))
+        assets = choice((*ASSETS, *ASSETS, UNKNOWN_ASSET)), choice((QUOTE, QUOTE, QUOTE, "COIN"))
+        return PayDividend(
+            assets[0], amount, assets[1], choice((*ACCOUNTS, "nobody")), f"d{self._numbers.randrange(4)}"
+        )
+
+
+def _trade_id(trade) -> int:
+    return trade.trade_id
