@@ -16,6 +16,7 @@ CURRENCY: Final = 15
 END_SEQ_NO: Final = 16
 EXEC_ID: Final = 17
 EXEC_INST: Final = 18
+EXEC_REF_ID: Final = 19
 LAST_PX: Final = 31
 LAST_QTY: Final = 32
 MSG_SEQ_NUM: Final = 34

@@ -254,7 +254,7 @@ class ExecutionText:
         name, former_name, reason = report.text(_NAME), report.text(_FORMER_NAME), report.text(_REASON)
         more = b"58=%b\x01" % reason if reason else b""  # Text
         if kind == codes.TRADE:
-            exec_type, more = _TRADE, self._fill(terms)
+            exec_type, more = _TRADE, self._fill(terms.numbers, terms.instrument)
             event += terms.side_letter
         elif kind == codes.ORDER_ACCEPTED:
             exec_type = _NEW
@@ -349,8 +349,13 @@ class ExecutionText:
         more: list[Field] = [(tags.LIST_ID, order.client_list_id), (tags.CASH_ORDER_QTY, _amount_of(order))]
         return encoded(written([*_type_of(order), *more]))
 
-    def _fill(self, terms: _Terms) -> bytes:
-        numbers, fill = terms.numbers, self._report
+    def fill(self, raw: bytes, instrument: Instrument) -> bytes:
+        """Only the fields that describe the fill of this report."""
+        self._report.open(raw, 0)
+        return self._fill(_numbers_of(instrument), instrument)
+
+    def _fill(self, numbers: _Numbers, instrument: Instrument) -> bytes:
+        fill = self._report
         fill.open_field(_FILL)
         trade_id = digits_of(fill.integer(_FILL_TRADE_ID))
         price = numbers.price(fill.integer(_FILL_PRICE))
@@ -364,6 +369,6 @@ class ExecutionText:
         if not fill.has(_FILL_FEE):
             return text
         (mantissa, decimals), asset = decode_plain(array_head(2) + fill.next_values(2))
-        fee, asset = decimal_text(mantissa, decimals), asset or terms.instrument.quote_asset
+        fee, asset = decimal_text(mantissa, decimals), asset or instrument.quote_asset
         fields: list[Field] = [(tags.COMMISSION, fee), (tags.COMM_TYPE, _ABSOLUTE), (tags.COMM_CURRENCY, asset)]
         return text + encoded(written(fields))

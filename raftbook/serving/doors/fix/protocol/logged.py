@@ -50,6 +50,7 @@ from raftbook.vocabulary.types import (
     MOST_SESSIONS_OF_ACCOUNT,
     NOTE_ROUTE_LEVEL,
     SESSIONS_LEVEL,
+    EventKind,
     Reason,
     SessionType,
 )
@@ -109,6 +110,8 @@ def _answered_names(raw: bytes) -> list[str]:
     if is_execution(raw):
         return []
     report = decode_report(raw)
+    if report.kind is EventKind.FILL_CORRECTED:
+        return []
     if report.note is not None:
         refused = read_note(report.note)
         return [named.client_order_id for named in refused.named] if isinstance(refused, Refusal) else []

@@ -42,12 +42,12 @@ from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
 from raftbook.serving.doors.fix.protocol.requests import Named, Refusal
 from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.command_bytes import decode_command
-from raftbook.vocabulary.commands import CancelAll, NewList, NewOrder
+from raftbook.vocabulary.commands import CancelAll, CorrectTrade, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_report, encode_plain
 from raftbook.vocabulary.events import OrderState, SessionReport
 from raftbook.vocabulary.readers.encoded_orders import changed_order
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import OrderStatus, Reason
+from raftbook.vocabulary.types import EventKind, OrderStatus, Reason, Side
 
 NO_ORDER: Final = "NONE"
 """The OrderID (37) where there is no order."""
@@ -58,6 +58,10 @@ _NOT_IN_TIME: Final = "the venue could not execute the request in time; send a n
 _NOT_CURRENT: Final = "the request does not name the current ClOrdID of the order; send it again with this OrigClOrdID"
 _NOTHING_TRADED: Final[list[Field]] = [(tags.LEAVES_QTY, 0), (tags.CUM_QTY, 0), (tags.AVG_PX, 0)]
 _REJECTED_STATE: Final = written([(tags.ORD_STATUS, REJECTED), *_NOTHING_TRADED])
+_DONE: Final = 3
+"""The OrdStatus (39) of an order that ended so long ago that the exchange has forgotten how."""
+_TRADE_CANCEL: Final = "H"
+"""A value of ExecType (150)."""
 _STATE_TAGS: Final = frozenset(
     map(str, (tags.ORD_STATUS, tags.ORDER_QTY, tags.CASH_ORDER_QTY, tags.LEAVES_QTY, tags.CUM_QTY, tags.AVG_PX))
 )
@@ -100,10 +104,11 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
 class Reports:
     """Makes the messages of one session's reports. A snapshot replaces the session, so each method takes it."""
 
-    __slots__ = ("_account", "_executions", "_filled", "_searched_end", "routes")
+    __slots__ = ("_account", "_executions", "_filled", "_is_drop_copy", "_searched_end", "routes")
 
     def __init__(self, kept: KeptSession) -> None:
         self._account = kept.account
+        self._is_drop_copy = kept.is_drop_copy
         self.routes = Routes()
         self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
         self._filled: dict[int, int] = {}
@@ -142,6 +147,9 @@ class Reports:
     ) -> tuple[str, Outgoing]:
         """The route and the message of a report that is no execution."""
         order = None if report.order is None else self.as_reported(report.order, kept)
+        if report.kind is EventKind.FILL_CORRECTED:
+            route = "" if order is None or self._is_drop_copy else route_of(order, self.routes)
+            return route, _trade_cancel(report, kept.report(report_number), order, self._account, instruments)
         if report.note is None and report.command is None:
             assert order is not None, "all other reports answer a copy of an order"
             name, asked = report.name or order.client_order_id, order.client_order_id
@@ -205,6 +213,8 @@ def _last_report_of(name: str, kept: KeptSession, report_number: int) -> Session
         report = decode_report(raw)
         if is_execution(raw):
             order = report.order if name in (report.name, report.former_name) else None
+        elif report.kind is EventKind.FILL_CORRECTED:
+            steps -= 1  # It is no request.
         elif report.note is not None or (report.command is not None and report.canceled_count is None):
             refused = _refused_in(report)
             if isinstance(refused, Refusal) and refused.kind in _RESPONSE_TO and refused.named[0][0] == name:
@@ -256,6 +266,38 @@ def status_report(
     start = written([*names, (tags.EXEC_ID, STATUS_EXEC_ID), (tags.EXEC_TYPE, STATUS)])
     end = written([(tags.TRANSACT_TIME, time_text(time_ns)), *more])
     return Outgoing(kinds.EXECUTION_REPORT, start + ExecutionText().order(order, instrument).decode() + end)
+
+
+def _trade_cancel(
+    report: SessionReport, raw: bytes, order: OrderState | None, account: str, instruments: Mapping[str, Instrument]
+) -> Outgoing:
+    """It repeats the fill, and has the order as it is. The command has both sides; the message has only this one."""
+    command, fill = decode_command(report.command or b""), report.fill
+    assert isinstance(command, CorrectTrade)
+    assert fill is not None
+    instrument, text = instruments[command.symbol or ""], ExecutionText()
+    is_buy = (command.taker_side is Side.BUY) != fill.is_maker
+    event_number = report.fill_event_number
+    fill_id = None if event_number is None else f"{command.trade_log_index}-{event_number}{'B' if is_buy else 'S'}"
+    start: list[Field] = [
+        (tags.CL_ORD_ID, report.name),
+        (tags.EXEC_ID, f"{report.log_index}-{report.event_number}"),
+        (tags.EXEC_REF_ID, fill_id),
+        (tags.EXEC_TYPE, _TRADE_CANCEL),
+    ]
+    if order is None:
+        names: list[Field] = [
+            (tags.ORDER_ID, command.maker_order_id if fill.is_maker else command.taker_order_id),
+            (tags.ORD_STATUS, _DONE),
+            (tags.ACCOUNT, account),
+            (tags.SYMBOL, command.symbol),
+            (tags.SIDE, SIDE_VALUES[Side.BUY if is_buy else Side.SELL]),
+        ]
+        state = written([*names, *_NOTHING_TRADED])
+    else:
+        state = text.order(order, instrument).decode()
+    end = written([(tags.TRANSACT_TIME, time_text(report.timestamp)), (tags.TEXT, command.explanation)])
+    return Outgoing(kinds.EXECUTION_REPORT, written(start) + state + text.fill(raw, instrument).decode() + end)
 
 
 def _mass_cancel_report(command: CancelAll, report: SessionReport, exec_id: str) -> Outgoing:

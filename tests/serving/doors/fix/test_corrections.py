@@ -1,0 +1,73 @@
+"""A trade that an operator takes back, and the limit on positions."""
+
+from __future__ import annotations
+
+from raftbook.engine.adjustments import with_trade
+from raftbook.vocabulary.commands import CorrectTrade, SetFees, SetLimits
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import Number, Side
+from tests.support.fix_text import has
+from tests.support.fix_venue import Market, Venue
+
+BUY = "35=D|11={}|55=COIN|54=1|38={}|40=2|44=10|59=1"
+SELL = "55=COIN|54=2|38=2|40=2|44=10"
+
+
+def fields_of(text: str) -> dict[str, str]:
+    return dict(field.split("=", 1) for field in text.split("|"))
+
+
+def take_back(market: Venue, explanation="A typo", symbol="COIN", place=-1) -> None:
+    exchange = market.node.state.exchange
+    trade = decode_trade(exchange.books[symbol].trades[place])
+    market.node.execute(with_trade(CorrectTrade(trade.trade_id, explanation), trade, exchange.instruments[symbol]))
+
+
+async def test_a_trade_cancel_names_the_fill_in_the_session_a_resend_and_a_drop_copy():
+    async with Market() as market:
+        market.node.execute(SetFees("COIN", Number(1, 0), Number(2, 0)))
+        copy = await market.log_on(target="RAFTBOOK-DC")
+        await market.ask(BUY.format("a", 5) + "|115=desk")
+        await market.of_other(SELL)
+        (fill,) = map(fields_of, await market.ask())
+        take_back(market, "A typo of 5 €")
+        (text,) = await market.ask()
+        cancel = fields_of(text)
+        changed = {"150": "H", "19": fill["17"], "58": "A typo of 5 ?", "17": cancel["17"], "60": cancel["60"]}
+        assert cancel == fill | changed
+        assert has(text, "128=desk|12=0.20|14=2|151=3")
+        assert cancel["17"] != fill["17"]
+        assert (await copy.ask())[-1] == text.replace("128=desk|", "")
+        resent = [fields_of(one) for one in await market.ask("35=2|7=1|16=0") if has(one, "150=H|43=Y")]
+        assert [one.items() >= cancel.items() for one in resent] == [True]
+
+
+async def test_requests_are_answered_as_before_after_a_trade_cancel():
+    async with Market() as market:
+        await market.ask(BUY.format("a", 5))
+        await market.of_other(SELL)
+        await market.ask("35=G|11=b|41=a|38=7", "35=G|11=c|41=b|38=8")
+        take_back(market, "b")  # The search for the name b finds these bytes too.
+        _, reject = await market.ask("35=F|11=d|41=b")
+        assert has(reject, "35=9|41=c|39=1")
+
+
+async def test_a_trade_cancel_of_a_forgotten_order_names_the_trade():
+    async with Venue() as venue:
+        venue.shrink(1)
+        for side in (Side.BUY, Side.SELL) * 30:
+            venue.order(side, 100, 1)
+        copy = await venue.log_on("sell", target="RAFTBOOK-DC")
+        take_back(venue, symbol="ACME", place=0)
+        (text,) = await copy.ask()
+        assert has(text, "150=H|37=2|39=3|1=sell|55=ACME|54=2|151=0|14=0|6=0|31=100.00|32=1|527=1|851=2|58=A typo")
+        assert "19" not in fields_of(text)
+        assert "buy" not in text
+
+
+async def test_an_order_beyond_the_limit_on_positions_exceeds_a_limit():
+    async with Market() as market:
+        market.node.execute(SetLimits("COIN", max_position=Number(10**6 + 1, 0)))
+        (reject,) = await market.ask(BUY.format("a", 2))
+        assert has(reject, "150=8|103=3")
+        assert fields_of(reject)["58"].startswith("position_limit")
