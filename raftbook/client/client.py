@@ -54,6 +54,7 @@ if TYPE_CHECKING:
         Account,
         AccountSummary,
         AccountValue,
+        Adjustment,
         ApiKey,
         Asset,
         AssetTotals,
@@ -63,6 +64,7 @@ if TYPE_CHECKING:
         Candles,
         Changes,
         Cluster,
+        DryRun,
         Event,
         Fill,
         FixSession,
@@ -75,6 +77,7 @@ if TYPE_CHECKING:
         OrderBook,
         Payout,
         Position,
+        Question,
         Ranking,
         ReadOptions,
         Report,
@@ -91,6 +94,7 @@ COMPARE_TIMEOUT_S: Final = 600.0
 ORDERS_PER_PAGE: Final = 10_000
 HISTORY_PER_PAGE: Final = 5_000
 HOLDINGS_PER_PAGE: Final = 5_000
+DRY_RUN_ROWS: Final = 1_000_000
 
 
 class RaftbookClient:
@@ -443,8 +447,54 @@ class RaftbookClient:
         return await self.submit({"op": "set_schedule", **texts(symbol=symbol), **fields})
 
     async def settle(self, symbol: str, price: NumberLike) -> Report:
-        """Settles a contract that has stopped trading, and so pays its holders. This cannot be undone."""
+        """Settles a contract that has stopped trading, and so pays its holders. It never trades again."""
         return await self.submit({"op": "settle", **texts(symbol=symbol), "price": price})
+
+    async def add_question(
+        self,
+        question: str,
+        answers: Sequence[str],
+        *,
+        title: str,
+        quote_asset: str,
+        maker_fee: NumberLike | None = None,
+        taker_fee: NumberLike | None = None,
+        fee_account: str | None = None,
+        self_trades: str | None = None,
+        max_position: NumberLike | None = None,
+    ) -> Report:
+        """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER."""
+        names = texts(question=question, title=title, quote_asset=quote_asset)
+        fees = _named(maker_fee=maker_fee, taker_fee=taker_fee, fee_account=fee_account)
+        rules = _named(self_trades=self_trades, max_position=max_position)
+        return await self.submit({"op": "add_question", **names, "answers": answers, **fees, **rules})
+
+    async def settle_question(self, question: str, *, winner: str | None = None, void: bool = False) -> Report:
+        """Ends the trading in all answers, and settles them. The `winner` gets 1. With `void`, they share equally."""
+        return await self.submit({"op": "settle_question", **_result(question, winner, void)})
+
+    async def correct_trade(self, trade_id: int, *, explanation: str) -> Report:
+        """Takes a trade back, with its fees. Both sides can read the `explanation`. A trade is taken back only once."""
+        return await self.submit({"op": "correct_trade", "trade_id": trade_id, **texts(explanation=explanation)})
+
+    async def correct_settlement(self, symbol: str, price: NumberLike, *, explanation: str) -> Report:
+        """Gives a contract another result, within 30 days. Each position gets or pays the difference."""
+        names = texts(symbol=symbol, explanation=explanation)
+        return await self.submit({"op": "correct_settlement", **names, "price": price})
+
+    async def correct_question(
+        self, question: str, *, winner: str | None = None, void: bool = False, explanation: str
+    ) -> Report:
+        """Gives a question another `winner`, or makes it `void`, within 30 days."""
+        result = _result(question, winner, void)
+        return await self.submit({"op": "correct_question", **result, **texts(explanation=explanation)})
+
+    async def pay_dividend(
+        self, asset: str, amount: NumberLike, paid_asset: str, *, from_account: str, reference: str
+    ) -> Report:
+        """Pays each account `amount` of `paid_asset` for each unit of `asset`. The same `reference` counts once."""
+        names = texts(asset=asset, paid_asset=paid_asset, from_account=from_account, reference=reference)
+        return await self.submit({"op": "pay_dividend", **names, "amount": amount})
 
     async def set_limits(
         self,
@@ -457,6 +507,7 @@ class RaftbookClient:
         price_band: NumberLike | None = None,
         market_protection: NumberLike | None = None,
         max_open_orders: int | None = None,
+        max_position: NumberLike | None = None,
     ) -> Report:
         """Changes the given limits of an instrument. 0 removes a limit. Open orders stay."""
         limits = _named(
@@ -467,6 +518,7 @@ class RaftbookClient:
             price_band=price_band,
             market_protection=market_protection,
             max_open_orders=max_open_orders,
+            max_position=max_position,
         )
         return await self.submit({"op": "set_limits", **texts(symbol=symbol), **limits})
 
@@ -748,6 +800,27 @@ class RaftbookClient:
         """Returns what longs and shorts would get if a contract were settled at this price. It changes nothing."""
         path = f"/v1/instruments/{quoted(symbol=symbol)}/payout"
         return cast("Payout", document_of(await self._read(path, read, price=str(plain(price)))))
+
+    async def questions(self, **read: Unpack[ReadOptions]) -> Table[Question]:
+        """Returns the questions, with the prices and the results of their answers."""
+        return documents_of(await self._read("/v1/questions", read))
+
+    async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
+        """Returns all corrections and dividends, oldest first. Requires an admin key."""
+        return await self._all_pages("/v1/adjustments", read, sort="oldest")
+
+    async def dry_run(self, command: Mapping[str, object], **read: Unpack[ReadOptions]) -> DryRun:
+        """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
+
+        It changes nothing. The `command` is as for `submit`, such as `{"op": "correct_trade", "trade_id": 7}`: a
+        correction, `pay_dividend` or `settle_question`. It needs no `explanation`.
+        """
+        fields = {
+            name: str(value).lower() if isinstance(value, bool) else str(plain(value))
+            for name, value in command.items()
+            if value is not None and name not in ("explanation", "valid_for_s", "not_after")
+        }
+        return cast("DryRun", document_of(await self._read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS))))
 
     async def positions(
         self, *, account: str | None = None, symbol: str | None = None, **read: Unpack[ReadOptions]
@@ -1090,6 +1163,12 @@ def _text(number: int | None) -> str | None:
 
 def _named(**fields: object) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def _result(question: str, winner: str | None, void: bool) -> dict[str, object]:
+    if (winner is not None) == void:
+        raise ValueError("give either winner or void=True")
+    return {**texts(question=question), **({"void": True} if void else texts(winner=winner))}
 
 
 def _every(interval_ms: int | None) -> dict[str, int]:

@@ -576,6 +576,101 @@ class Payout(TypedDict):
     short_amount: str
 
 
+class Adjustment(TypedDict):
+    """A correction or a dividend, made at the log time `made_at` (ns). Ids count from 1.
+
+    | `adjustment_type` | fields that are set                                          |
+    |-------------------|--------------------------------------------------------------|
+    | `trade`           | `explanation`, `symbol`, `trade_id`, `price`, `quantity`     |
+    | `settlement`      | `explanation`, `symbol`, `price`, `former_price`             |
+    | `question`        | `explanation`, `question`; `winner` unless it is void        |
+    | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
+    """
+
+    adjustment_id: int
+    adjustment_type: str
+    made_at: int
+    explanation: NotRequired[str]
+    symbol: NotRequired[str]
+    trade_id: NotRequired[int]
+    price: NotRequired[str]
+    quantity: NotRequired[str]
+    former_price: NotRequired[str]
+    question: NotRequired[str]
+    winner: NotRequired[str]
+    asset: NotRequired[str]
+    amount: NotRequired[str]
+    paid_asset: NotRequired[str]
+    from_account: NotRequired[str]
+    reference: NotRequired[str]
+
+
+class QuestionAnswer(TypedDict):
+    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book."""
+
+    answer: str
+    symbol: str
+    status: TradingStatusName
+    bid: NotRequired[str]
+    ask: NotRequired[str]
+    last_price: NotRequired[str]
+    settlement_price: NotRequired[str]
+
+
+class Question(TypedDict):
+    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`."""
+
+    question: str
+    title: str
+    quote_asset: str
+    status: Literal["open", "settled", "void"]
+    winner: NotRequired[str]
+    answers: list[QuestionAnswer]
+
+
+class AccountAmount(TypedDict):
+    """An amount of an asset, for one account."""
+
+    account: str
+    asset: str
+    amount: str
+
+
+class ContractResult(TypedDict):
+    """The price at which a contract would be settled."""
+
+    symbol: str
+    price: str
+
+
+class TradeTerms(TypedDict):
+    """The trade that would be taken back."""
+
+    symbol: str
+    price: str
+    quantity: str
+    buyer: str
+    seller: str
+
+
+class DryRun(TypedDict):
+    """What a command would do now. A `duplicate` was done before, and would change nothing.
+
+    `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
+    Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+    """
+
+    outcome: Literal["possible", "duplicate", "refused"]
+    reason: NotRequired[str]
+    detail: NotRequired[str]
+    trade: NotRequired[TradeTerms]
+    results: list[ContractResult]
+    amount_count: int
+    amounts: list[AccountAmount]
+    shortfall_count: int
+    shortfalls: list[AccountAmount]
+
+
 class AccountSummary(TypedDict):
     """An account with all that it has. `key_ids` are the valid keys that name it. Its credit is in its `balances`."""
 

@@ -8,7 +8,8 @@ If a node fails while it handles a command, nobody knows whether the command was
 | `new_list` | the same, with the same `client_list_id` |
 | `cancel`, `add_instrument`, `add_asset` | is sent again, since twice has the same effect as once. If the first copy was executed, the answer is `unknown_order`, with the current state of the order, `instrument_exists` or `asset_exists`. A delayed copy of `add_asset` can undo a correction of the asset, until its `not_after` |
 | `deposit`, `withdraw`, `transfer` | is sent again with the same reference, which counts once |
-| `tick`, `settle` | is sent again |
+| `tick`, `settle`, `settle_question` | is sent again |
+| `add_question`, `pay_dividend`, corrections | is not sent again: the copy could be refused although the first one is executed. Submit it again after the time that OutcomeUnknownError names. It counts once |
 | any other (`replace`, `cancel_all`, `set_status`, `uncross`, fees, credit, keys) | is not sent again: a delayed duplicate could run after the next command and undo it. OutcomeUnknownError says until when it may run |
 
 A copy is also sent if a node answers `pending`. If that first copy was executed, the client fetches its report. So only a

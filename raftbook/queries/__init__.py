@@ -10,6 +10,7 @@ markets          status, ticker, depth, trades and schedule of an instrument
 orders           single orders and lists; order_search finds orders among very many
 accounts         balances, fees, and the totals of money
 contracts        positions and payouts
+adjustments      corrections, dividends, questions with several answers, and dry runs
 sessions         FIX sessions, as an operator sees them
 kept_session     one FIX session, as its connection reads it
 worth            what an account is worth in one asset

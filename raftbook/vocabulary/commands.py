@@ -688,7 +688,7 @@ TABLE: Final = (
     Row(26, "set_limits", SetLimits, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.LIMITS_REJECTED),
     Row(27, "clear_book", ClearBook, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.CLEAR_REJECTED),
     Row(28, "set_account_limits", SetAccountLimits, 6, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
-    Row(29, "add_question", AddQuestion, 6, Role.ADMIN, True, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
+    Row(29, "add_question", AddQuestion, 6, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
     Row(30, "settle_question", SettleQuestion, 6, Role.ADMIN, True, Route.CLUSTER, EventKind.SETTLE_REJECTED),
     Row(31, "correct_trade", CorrectTrade, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(32, "correct_settlement", CorrectSettlement, 6, Role.ADMIN, False, Route.SYMBOL, _OF_ADJUSTMENT),

@@ -13,6 +13,14 @@ CONTRACTS = (
     {"op": "deposit", "account": "bob", "asset": "USD", "amount": "90000", "reference": "w1"},
 )
 
+RACE = {
+    "op": "add_question",
+    "question": "RACE",
+    "title": "Who wins?",
+    "answers": ["ANN", "BEN", "CAT"],
+    "quote_asset": "USD",
+}
+
 XETRA = {
     "time_zone": "Europe/Berlin",
     "days": ["mon", "tue", "wed", "thu", "fri"],

@@ -39,7 +39,15 @@ from raftbook.vocabulary.fields import (
     without_none,
 )
 from raftbook.vocabulary.fields import Asset as Asset_
-from raftbook.vocabulary.records import RECORDS, AccountRecord, AssetRecord, BalanceRecord, KeyRecord, PositionRecord
+from raftbook.vocabulary.records import (
+    RECORDS,
+    AccountRecord,
+    AdjustmentRecord,
+    AssetRecord,
+    BalanceRecord,
+    KeyRecord,
+    PositionRecord,
+)
 from raftbook.vocabulary.records import Instrument as Instrument_
 from raftbook.vocabulary.records import Schedule as Schedule_
 from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, Number, Reason, SelfTradePrevention, Side, TradingStatus
@@ -135,6 +143,7 @@ class NextStep(Struct, kw_only=True, forbid_unknown_fields=True):
 if TYPE_CHECKING:
     Schedule: TypeAlias = Struct
     Position: TypeAlias = Struct
+    Adjustment: TypeAlias = Struct
     PositionSettled: TypeAlias = Struct
     Order: TypeAlias = Struct
     Instrument: TypeAlias = Struct
@@ -168,6 +177,7 @@ else:
     )
     Schedule = struct_of("Schedule", _fields(Schedule_), Schedule_.__doc__)
     Position = struct_of("Position", _fields(PositionRecord), PositionRecord.__doc__)
+    Adjustment = struct_of("Adjustment", _fields(AdjustmentRecord), AdjustmentRecord.__doc__)
     Instrument = struct_of(
         "Instrument",
         {

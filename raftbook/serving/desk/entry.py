@@ -18,12 +18,14 @@ from functools import partial
 from typing import Final, cast, final
 
 from raftbook.errors import NotHeldError, OutcomeUnknownError, RaftbookError
+from raftbook.queries.adjustments import lacks_terms
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, Request, refused
 from raftbook.serving.desk.service import Service
+from raftbook.serving.desk.trade_terms import with_trade_terms
 from raftbook.serving.server.formats.problems import draining_problem
-from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.commands import Command, CorrectTrade
 from raftbook.vocabulary.execution import Report
 
 PART: Final = 1_000
@@ -120,6 +122,8 @@ class OrderEntry:
         """Commands that go to the node in this turn, or when their wait is over."""
         self._behind_batches: set[Caller] = set()
         """The own callers of those commands, if they had a batch when the command came."""
+        self._without_terms: list[Request] = []
+        """Those of the commands that take back a trade, and need its terms."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """By first sequence: those of which some wait for their answers."""
@@ -139,6 +143,8 @@ class OrderEntry:
         for request in requests:
             if request.caller is not None and self._service.has_batch_of(request.caller.name):
                 self._behind_batches.add(request.caller)
+            if type(request.command) is CorrectTrade and lacks_terms(self._service.state, request.command):
+                self._without_terms.append(request)
 
     async def close(self) -> None:
         """Returns when the node has all commands. They get no answer."""
@@ -157,6 +163,9 @@ class OrderEntry:
         """Enters the commands that have arrived, or lets them wait for their turn."""
         if self._holding is not None or not self._arrived:
             return
+        if self._without_terms:
+            self._holding = asyncio.create_task(self._add_terms())
+            return
         if not self._service.draining and (self._behind_batches or _must_wait(self._service, self._caller)):
             # Until the node has joined, each command waits as long as it asks for. All wait for a batch together.
             count = len(self._arrived) if self._service.has_joined else 1
@@ -168,6 +177,18 @@ class OrderEntry:
             self._answer(refused(arrived, draining_problem()))
         else:
             self._enter(arrived)
+
+    async def _add_terms(self) -> None:
+        """The other commands of the connection wait meanwhile, so that they keep their order."""
+        request = self._without_terms.pop(0)
+        try:
+            check_not_draining(self._service)
+            request.command = await with_trade_terms(self._service, request.command)
+        except Exception as error:  # noqa: BLE001 (it is the answer)
+            self._arrived.remove(request)
+            self._answer(refused([request], error))
+        self._holding = None
+        self.hand_over()
 
     async def _enter_in_turn(self, requests: list[Request], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time

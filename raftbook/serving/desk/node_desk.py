@@ -17,6 +17,7 @@ from raftbook.errors import (
     OutcomeUnknownError,
     ProblemError,
     RaftbookError,
+    StorageFullError,
 )
 from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
@@ -33,8 +34,9 @@ from raftbook.serving.desk.reads import Reads
 from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.desk.request import Request, random_client_order_id
 from raftbook.serving.desk.service import Service
+from raftbook.serving.desk.trade_terms import with_trade_terms
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.commands import CancelAll, Command, SessionControl, SessionStep, SetSchedule
+from raftbook.vocabulary.commands import CancelAll, Command, CorrectTrade, SessionControl, SessionStep, SetSchedule
 from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
@@ -116,14 +118,28 @@ class NodeDesk(Desk):
         caller.check_command(command)  # Looking for a zone takes milliseconds.
         return with_offsets(command, self._service.log_time_now)
 
+    def check_level(self, command: Command) -> None:
+        """Raises NotEnabledError if the cluster's feature level is too low for the command."""
+        self._service.check_level(command)
+
+    async def with_trade_terms(self, caller: Caller, command: Command) -> Command:
+        """A `correct_trade` gets the terms of its trade. Raises as trade_terms.py says, or a 403 problem."""
+        if type(command) is not CorrectTrade:
+            return command
+        caller.check_command(command)
+        completed = await with_trade_terms(self._service, command)
+        caller.check_current()  # The key may have been revoked meanwhile.
+        return completed
+
     # The commands of one request.
 
-    def sort_out(
+    async def sort_out(
         self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
     ) -> tuple[list[Command], dict[int, RaftbookError]]:
         """The commands of a batch that may be submitted, and the errors of the other elements by their places.
 
-        Each element counts as a request. Raises a 429 problem if other batches have overdrawn the caller's rate.
+        Each element counts as a request. Raises a 429 problem if other batches have overdrawn the caller's rate,
+        and NotReadyError if another node must look up a trade.
         """
         caller.count_batch(len(elements))
         allowed: list[Command] = []
@@ -137,7 +153,13 @@ class NodeDesk(Desk):
                 caller.check_command(element)
                 if not is_newest:
                     self._service.check_level(element)
-                allowed.append(self.completed(caller, element))
+                if type(element) is CorrectTrade:
+                    await self.slices.turn()
+                    allowed.append(await self.with_trade_terms(caller, element))
+                else:
+                    allowed.append(self.completed(caller, element))
+            except (NotReadyError, BusyError, StorageFullError):
+                raise
             except RaftbookError as error:
                 errors[place] = error.with_traceback(None)  # It refers to this frame, which would be a cycle.
         return allowed, errors

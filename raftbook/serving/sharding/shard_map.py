@@ -38,6 +38,10 @@ VENUE: Final = "the venue"
 NAMING_AN_ORDER: Final = tuple(row.op for row in TABLE if row.route is Route.ORDER)
 OF_EVERY_SHARD: Final = tuple(row.op for row in TABLE if row.route is Route.ALL)
 OF_ONE_CLUSTER: Final = tuple(row.op for row in TABLE if row.route is Route.CLUSTER)
+ASK_A_NODE: Final = (
+    "each shard is a cluster with its own keys, nodes, balances, trade ids and questions; manage them at a node of the "
+    "shard"
+)
 
 
 Name = Annotated[
@@ -139,8 +143,7 @@ class ShardMap:
         if op not in OPERATIONS:
             raise InvalidCommandError(f"op: must be one of {', '.join(OPERATIONS)}", "op")
         if op in OF_ONE_CLUSTER:
-            detail = "each shard is a cluster with its own keys, nodes and balances; manage them at a node of the shard"
-            raise ProblemError(403, "not_across_shards", detail)
+            raise ProblemError(403, "not_across_shards", ASK_A_NODE)
         names_an_order = op in NAMING_AN_ORDER
         symbol = _text(document, "symbol")
         shard = None

@@ -54,6 +54,7 @@ QUERIES = {
     "/v1/positions": ["", "symbol=RAIN"],
     "/v1/instruments/{symbol}/payout": ["price=1"],
     "/v1/accounts/{account}/value": ["asset=USD"],
+    "/v1/dry-run": ["op=pay_dividend&asset=USD&amount=0.01&paid_asset=USD&from_account=bob&reference=r"],
     "/v1/ranking": ["asset=USD"],
     "/v1/fills": ["", "limit=5"],
     "/v1/trades": ["", "limit=5"],
@@ -98,6 +99,7 @@ UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/attention": "looks at each instrument, in slices",
+    "/v1/questions": "looks at each instrument, in a child if they are many",
     "/v1/needs": "looks at each instrument, in slices",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",

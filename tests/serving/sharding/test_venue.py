@@ -6,12 +6,12 @@ import pytest
 
 from raftbook.client import RaftbookClient, client
 from raftbook.formats.json import command_from_fields
-from tests.support.contracts import CONTRACTS, XETRA, trade
+from tests.support.contracts import CONTRACTS, RACE, XETRA, trade
 
 
 @pytest.fixture
 def symbols():
-    return {"north": ("ACME", "AJAX", "RAIN"), "south": ("BETA", "SNOW")}
+    return {"north": ("ACME", "AJAX", "RAIN"), "south": ("BETA", "SNOW", "RACE-ANN", "RACE-BEN", "RACE-CAT")}
 
 
 async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypatch):
@@ -48,3 +48,18 @@ async def test_limits_are_set_in_all_shards_and_each_counts_by_itself(market):
         usage = [(row["shard"], row["open_orders"], row["max_open_orders"]) for row in await gateway.usage()]
     assert [report.get("reason") for report in reports] == [None, "too_many_open_orders", None]
     assert usage == [("north", 1, 1), ("south", 1, 1)]
+
+
+async def test_what_has_no_symbol_is_sent_to_a_node_of_the_shard(market):
+    http = market.http
+    for answer in (
+        await http.post("/v1/trades/1/correction", json={"explanation": "mistyped"}),
+        await http.get("/v1/dry-run?op=correct_trade&trade_id=1"),
+        await http.get("/v1/adjustments"),
+    ):
+        assert "at a node of the shard" in answer.json()["detail"]
+    tried = await http.get("/v1/dry-run?op=correct_settlement&symbol=BETA&price=1")
+    assert tried.json()["reason"] == "invalid_instrument"
+    for fields in (CONTRACTS[0], RACE, {**RACE, "question": "UNMAPPED"}):
+        market.services["south"].execute(command_from_fields(str(fields["op"]), fields))
+    assert [one["question"] for one in (await http.get("/v1/questions")).json()] == ["RACE"]

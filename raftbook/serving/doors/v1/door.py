@@ -39,6 +39,7 @@ from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.serving.doors.v1.signed.relay import Relay
 from raftbook.serving.doors.v1.signed.tape import TapeHandlers
 from raftbook.serving.doors.v1.stream.session import Stream
+from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import CONDITION_PATH, NeedHandlers
@@ -60,7 +61,7 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
         lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
-    readers = [kind(desk) for kind in kinds]
+    readers = [kind(desk) for kind in (*kinds, AdjustmentHandlers)]
     needs = NeedHandlers(desk, service)
     relay = Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers)))
     relay.offer(CONDITION_PATH, needs.tell_condition)

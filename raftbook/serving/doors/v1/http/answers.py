@@ -18,6 +18,7 @@ from raftbook.formats.json.answers import (
     Level,
     Position,
     PositionSettled,
+    ReasonWord,
     Report,
     Schedule,
     SignedDecimalText,
@@ -310,6 +311,72 @@ class Payout(Struct, kw_only=True, forbid_unknown_fields=True):
     short_per_unit: DecimalText
     long_amount: DecimalText
     short_amount: DecimalText
+
+
+class QuestionAnswer(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book."""
+
+    answer: str
+    symbol: Symbol
+    status: StatusWord
+    bid: DecimalText | UnsetType = UNSET
+    ask: DecimalText | UnsetType = UNSET
+    last_price: DecimalText | UnsetType = UNSET
+    settlement_price: DecimalText | UnsetType = UNSET
+
+
+class Question(Struct, kw_only=True, forbid_unknown_fields=True):
+    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`."""
+
+    question: str
+    title: str
+    quote_asset: Asset
+    status: Literal["open", "settled", "void"]
+    winner: str | UnsetType = UNSET
+    answers: list[QuestionAnswer]
+
+
+class AccountAmount(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An amount of an asset, for one account."""
+
+    account: Account
+    asset: Asset
+    amount: SignedDecimalText
+
+
+class ContractResult(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The price at which a contract would be settled."""
+
+    symbol: Symbol
+    price: SignedDecimalText
+
+
+class TradeTerms(Struct, kw_only=True, forbid_unknown_fields=True):
+    """The trade that would be taken back."""
+
+    symbol: Symbol
+    price: SignedDecimalText
+    quantity: DecimalText
+    buyer: Account
+    seller: Account
+
+
+class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
+    """What a command would do now. A `duplicate` was done before, and would change nothing.
+
+    `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
+    Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+    """
+
+    outcome: Literal["possible", "duplicate", "refused"]
+    reason: ReasonWord | UnsetType = UNSET
+    detail: str | UnsetType = UNSET
+    trade: TradeTerms | UnsetType = UNSET
+    results: list[ContractResult]
+    amount_count: Index
+    amounts: list[AccountAmount]
+    shortfall_count: Index
+    shortfalls: list[AccountAmount]
 
 
 class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):

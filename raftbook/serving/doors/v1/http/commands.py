@@ -409,6 +409,8 @@ async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Ht
     """Answers 200 with the report if the command was accepted. For the rest, see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     command = desk.completed(caller, await read_command(request, query, op, desk))
+    if op == "correct_trade":
+        command = await desk.with_trade_terms(caller, command)
     warnings = ReportWarnings(desk.reads, caller, [command])
     (report,) = await desk.submit(caller, [command], wait_s, warnings.look_at_receivers)
     log_index, writer = desk.reads.state.index, desk.writer(caller)
@@ -420,7 +422,7 @@ async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Ht
 
 async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> HttpAnswer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    allowed, errors = desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
+    allowed, errors = await desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
     warnings = ReportWarnings(desk.reads, caller, allowed)
     reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
     writer = desk.writer(caller)

@@ -88,6 +88,7 @@ PAYOUT: Final[Codes] = {
         *("price_too_precise", "price_not_on_tick", "price_outside_range"),
     )
 }
+DRY_RUN: Final[Codes] = {409: ("feature_not_enabled", "unknown_trade")}
 NOT_HELD: Final[Codes] = {404: ("not_held",)}
 OTHER_HISTORY: Final[Codes] = {409: ("other_history",)}
 RANKING_OFF: Final[Codes] = {409: ("ranking_off",)}

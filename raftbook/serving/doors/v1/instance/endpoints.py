@@ -40,6 +40,7 @@ from raftbook.serving.doors.v1.shards.endpoints import ForwardingHandlers, answe
 from raftbook.serving.doors.v1.signed.notes import TEXT, VoterHandlers
 from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.serving.doors.v1.signed.tape import TapeHandlers
+from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import NeedHandlers
@@ -58,6 +59,7 @@ _OF_NODES: Final = (
     AccountHandlers,
     HoldingHandlers,
     HistoryHandlers,
+    AdjustmentHandlers,
     ClusterHandlers,
     NeedHandlers,
     FixSessionHandlers,

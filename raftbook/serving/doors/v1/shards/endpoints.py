@@ -47,13 +47,22 @@ from raftbook.serving.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHan
 from raftbook.serving.doors.v1.http.reports import answer_to_unaccepted
 from raftbook.serving.doors.v1.reading.body import read_array, read_fields
 from raftbook.serving.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
+from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import NeedHandlers
 from raftbook.serving.doors.v1.venue.pages import joined_pages
 from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
-from raftbook.serving.sharding.shard_map import NAMING_AN_ORDER, OF_EVERY_SHARD, OF_ONE_CLUSTER, OrderName, qualified
+from raftbook.serving.sharding.shard_map import (
+    ASK_A_NODE,
+    NAMING_AN_ORDER,
+    OF_EVERY_SHARD,
+    OF_ONE_CLUSTER,
+    OrderName,
+    qualified,
+)
 from raftbook.serving.sharding.shards import Shards
+from raftbook.vocabulary.types import Reason
 
 SHARD_HEADER: Final = "Raftbook-Shard"
 _SHARD: Final = Parameter("shard", {"type": "string"}, "The shard, if no symbol determines it.")
@@ -61,6 +70,7 @@ _FROM_ORDER: Final = Parameter("from_order_id", {"type": "string"}, f"From the {
 _TAG: Final = "Shards"
 _ORIGIN: Final = re.compile(r"([a-z0-9-]{1,24}):([A-Za-z0-9._:\-]{1,64})", re.ASCII)
 _CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
+_OF_ONE_VENUE: Final = ("add_question", "settle_question", "correct_trade", "correct_question", "pay_dividend")
 _ADDED_UP: Final = ("submissions_executed", "orders_accepted", "trades_executed")
 
 
@@ -100,6 +110,8 @@ class ShardHandlers(ForwardingHandlers):
             op = str(declared.command)
             if op == MANY:
                 routes.append(as_on_nodes(declared, self._commands))
+            elif op in _OF_ONE_VENUE:
+                routes.append(as_on_nodes(declared, self._ask_a_node))
             elif op not in OF_ONE_CLUSTER:
                 query = (_SHARD,) if op in (*NAMING_AN_ORDER, *OF_EVERY_SHARD) else ()
                 routes.append(as_on_nodes(declared, partial(self._command, op), *query))
@@ -119,6 +131,9 @@ class ShardHandlers(ForwardingHandlers):
             (self._orders, (_FROM_ORDER, _SHARD), (orders.list_orders,)),
             (self._order, (SYMBOL, _SHARD), (orders.get_order,)),
             (self._submission, (), (orders.submission,)),
+            (self._list, (), (AdjustmentHandlers.list_questions,)),
+            (self._dry_run, (), (AdjustmentHandlers.dry_run,)),
+            (self._ask_a_node, (), (AdjustmentHandlers.list_adjustments,)),
             (self._alive, (), (ClusterHandlers.alive,)),
             (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
         ]
@@ -279,6 +294,7 @@ class ShardHandlers(ForwardingHandlers):
             for listed in of_shard
             if asset in (None, listed.get("asset"))
             and ("symbol" not in listed or self._map.has_symbol(shard, str(listed["symbol"])))
+            and all(self._map.has_symbol(shard, one["symbol"]) for one in cast("Any", listed.get("answers", ())))
         ]
 
     async def _of_all(
@@ -312,6 +328,12 @@ class ShardHandlers(ForwardingHandlers):
         quorum = all(cluster and cluster["quorum"] and cluster["leader"] for cluster in clusters)
         document = {"name": self._map.name, "leader": None, "quorum": quorum, "nodes": [], "shards": shards}
         return HttpAnswer(document, None)
+
+    async def _dry_run(self, request: Request, query: Query) -> HttpAnswer:
+        return await (self._of_symbol if "symbol" in query else self._ask_a_node)(request, query)
+
+    async def _ask_a_node(self, _: Request, __: Query) -> HttpAnswer:
+        raise ProblemError(403, "not_across_shards", ASK_A_NODE)
 
     async def _no_fix(self, _: Request, __: Query) -> HttpAnswer:
         raise NotEnabledError("a gateway has no FIX sessions, since each shard has its own; ask a node of the shard")
@@ -382,6 +404,5 @@ def _refusal(report: Json) -> RaftbookError:
     if report["reason"] == WrongSymbolError.code:
         return WrongSymbolError(detail, "symbol")
     members = {"shard": report["shard"]} if "shard" in report else {}
-    return ProblemError(
-        409 if report["reason"] == NotEnabledError.code else 403, str(report["reason"]), detail, members=members
-    )
+    status = 409 if report["reason"] in (NotEnabledError.code, Reason.UNKNOWN_TRADE) else 403
+    return ProblemError(status, str(report["reason"]), detail, members=members)

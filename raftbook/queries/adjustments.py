@@ -1,0 +1,120 @@
+"""Corrections, dividends and questions: those that exist, and what another one would do."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Sequence
+from typing import Literal, NamedTuple
+
+from raftbook.engine.adjustments import Adjustment, Plan, plan_of, refusal_of_plan, shortfalls_of, with_trade
+from raftbook.engine.contracts import answers_of
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.questions import settlement_prices
+from raftbook.queries import State
+from raftbook.vocabulary.commands import CorrectQuestion, CorrectTrade, SettleQuestion
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.records import AdjustmentRecord
+from raftbook.vocabulary.types import Number, Reason
+
+
+def adjustments_of(state: State) -> Sequence[AdjustmentRecord]:
+    """All corrections and dividends by id. This is not a copy."""
+    return state.exchange.adjustments.records
+
+
+def lacks_terms(state: State, command: CorrectTrade) -> bool:
+    """Whether the engine needs the terms of the trade. It does not for a trade that was taken back."""
+    return command.symbol is None and state.exchange.adjustments.of_trade(command.trade_id) is None
+
+
+def with_terms(state: State, command: CorrectTrade, trade: Trade) -> CorrectTrade:
+    return with_trade(command, trade, state.exchange.instruments[trade.symbol])
+
+
+def kept_trade(state: State, trade_id: int) -> Trade | None:
+    """The trade, if a book still keeps it. O(instruments)."""
+    for book in state.exchange.books.values():
+        place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
+        if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:
+            return trade
+    return None
+
+
+def questions_of(state: State) -> dict[str, list[str]]:
+    """The symbols of each question's answers, all oldest first. O(instruments)."""
+    questions: dict[str, list[str]] = {}
+    for symbol, instrument in state.exchange.instruments.items():
+        if instrument.question is not None:
+            questions.setdefault(instrument.question, []).append(symbol)
+    return questions
+
+
+def result_of(state: State, symbol: str) -> int | None:
+    """The price at which a contract is settled."""
+    return state.exchange.books[symbol].settlement_price
+
+
+class Outcome(NamedTuple):
+    """What a command would do. `amounts` and `shortfalls` have an account, an asset and an amount, and are sorted.
+
+    `prices` are the new results of contracts by symbol, counted from the floor.
+    """
+
+    outcome: Literal["possible", "duplicate", "refused"]
+    refusal: Refusal | None = None
+    prices: Sequence[tuple[str, int]] = ()
+    amounts: Sequence[tuple[str, str, Number]] = ()
+    shortfalls: Sequence[tuple[str, str, Number]] = ()
+
+
+def size_of_dry_run(state: State, command: Adjustment | SettleQuestion) -> int:
+    """How many balances or positions `dry_run` may look at."""
+    if isinstance(command, CorrectTrade):
+        return 1
+    accounts = len(state.exchange.registry.accounts)
+    if isinstance(command, CorrectQuestion | SettleQuestion):
+        return accounts * len(answers_of(state.exchange, command.question))
+    return accounts
+
+
+def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
+    """What the command would do if it were the next one of the log. It changes nothing."""
+    journal = state.exchange.journal
+    # A forked child may run this, and must send no heartbeats in the name of its node.
+    on_long_work, journal.on_long_work = journal.on_long_work, None
+    try:
+        return _outcome_of(state, command)
+    finally:
+        journal.on_long_work = on_long_work
+
+
+def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
+    exchange = state.exchange
+    plan = settlement_prices(exchange, command) if isinstance(command, SettleQuestion) else plan_of(exchange, command)
+    if isinstance(plan, Refusal):
+        return Outcome("refused", plan)
+    if plan.is_duplicate if isinstance(plan, Plan) else not plan:
+        return Outcome("duplicate")
+    refusal = refusal_of_plan(exchange, plan) if isinstance(plan, Plan) else None
+    if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
+        return Outcome("refused", refusal)
+    prices, totals = (plan.prices, Counter(plan.totals())) if isinstance(plan, Plan) else (plan, Counter())
+    for symbol, price in prices.items():
+        book = exchange.books[symbol]
+        contract, asset = book.listing.contract, book.instrument.quote_asset
+        assert contract is not None
+        assert asset is not None
+        if contract.settlement_price is None:  # Its holders are paid for the first time.
+            for holder in contract.holders:
+                totals[holder.account, asset] += contract.value(holder.quantity, price)
+    amounts = [
+        (account, asset, Number(units, exchange.assets[asset].decimals))
+        for (account, asset), units in sorted(totals.items())
+        if units
+    ]
+    if refusal is None:
+        return Outcome("possible", None, [*prices.items()], amounts)
+    assert isinstance(plan, Plan)
+    return Outcome("refused", refusal, [*prices.items()], amounts, shortfalls_of(exchange, plan))

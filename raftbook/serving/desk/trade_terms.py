@@ -1,0 +1,63 @@
+"""A `correct_trade` enters the log with the terms of its trade, since the state keeps only the latest trades."""
+
+from __future__ import annotations
+
+from raftbook.errors import NoQuorumError, NotReadyError, ProblemError
+from raftbook.queries.adjustments import kept_trade, lacks_terms, with_terms
+from raftbook.queries.venue import progress_of
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.questions import Find, FindExtent, Page
+from raftbook.serving.desk.order_pasts import PATIENCE_S
+from raftbook.serving.desk.service import Service
+from raftbook.vocabulary.commands import CorrectTrade
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import Reason
+
+
+async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTrade:
+    """The command as it enters the log. The caller has checked that the client may send it.
+
+    Raises:
+        ProblemError: there is no such trade, or the limits of the history have removed it.
+        NotReadyError: this node cannot tell, but another one may.
+    """
+    trade_id = command.trade_id
+    if not service.has_joined:
+        await service.wait_joined(timeout_s=PATIENCE_S)
+    service.check_level(command)
+    if trade_id > progress_of(service.state).last_trade_id:
+        await _catch_up(service, trade_id)
+        if trade_id > (last := progress_of(service.state).last_trade_id):
+            latest = f"the latest trade has the id {last}" if last else "nothing has traded yet"
+            raise ProblemError(409, Reason.UNKNOWN_TRADE.value, f"there is no trade {trade_id}; {latest}")
+    if not lacks_terms(service.state, command):
+        return command
+    if (trade := kept_trade(service.state, trade_id)) is not None:
+        return with_terms(service.state, command, trade)
+    # Asked first: a gap that is filled between the two questions must still count.
+    extent = await service.history.ask(FindExtent(), Extent, timeout_s=PATIENCE_S)
+    page = await service.history.ask(Find("trades", 1, from_trade_id=trade_id), Page, timeout_s=PATIENCE_S)
+    following = decode_trade(page.answers[0].item) if page.answers else None
+    if following is not None and following.trade_id == trade_id:
+        return with_terms(service.state, command, following)
+    await _catch_up(service, trade_id)  # Another node may have taken it back just now.
+    if not lacks_terms(service.state, command):
+        return command
+    if any(following is None or gap.after < following.log_index for gap in extent.gaps):
+        raise NotReadyError(
+            f"the history of this node has a gap, and lacks trade {trade_id}; ask another node. If no node has the "
+            "trade, correct the money with transfers"
+        )
+    raise ProblemError(
+        409,
+        Reason.UNKNOWN_TRADE.value,
+        f"trade {trade_id} has happened, but the history of this node no longer keeps it; ask a node that keeps more, "
+        "or correct the money with transfers",
+    )
+
+
+async def _catch_up(service: Service, trade_id: int) -> None:
+    try:
+        await service.barrier(timeout_s=PATIENCE_S)
+    except NoQuorumError as error:
+        raise NotReadyError(f"this node cannot look up trade {trade_id}, so it has taken nothing: {error}") from error

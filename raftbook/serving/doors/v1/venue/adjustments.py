@@ -1,0 +1,173 @@
+"""Endpoints about corrections, dividends and questions. http/commands.py has those that change something."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.requests import Request
+
+from raftbook.formats.json import Json, command_from_fields, record_to_json
+from raftbook.formats.json import answers as documents
+from raftbook.formats.json.numbers import number_text, price_text
+from raftbook.queries import State
+from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, questions_of, result_of, size_of_dry_run
+from raftbook.queries.markets import last_price_of, status_of, top_of_book
+from raftbook.queries.venue import instruments_of
+from raftbook.serving.doors.callers import caller_of
+from raftbook.serving.doors.v1.http import answers, problem_codes
+from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.doors.v1.http.history import CURSOR_HEADER, SORT
+from raftbook.serving.doors.v1.reading.query import (
+    ASSET,
+    PATH_PARAMETERS,
+    SYMBOL,
+    TRUE,
+    Parameter,
+    Query,
+    choice_parameter,
+    flag_parameter,
+    integer_parameter,
+    settle_read,
+)
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.commands import (
+    COMMANDS,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
+    PayDividend,
+    SettleQuestion,
+)
+from raftbook.vocabulary.types import WINNING_PRICE, Number, Role, Side
+
+_TAG: Final = "Corrections"
+_CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
+_LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
+
+_TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, PayDividend, SettleQuestion)
+_OP: Final = choice_parameter("op", "The command.", [op for op, kind in COMMANDS.items() if kind in _TRIED])
+_FIELDS: Final = (
+    *(PATH_PARAMETERS[name]._replace(required=False) for name in ("trade_id", "question")),
+    SYMBOL,
+    ASSET,
+    flag_parameter("void", "As in the command."),
+    *(
+        Parameter(name, {"type": "string"}, "As in the command.")
+        for name in ("price", "winner", "amount", "paid_asset", "from_account", "reference")
+    ),
+)
+_ROWS: Final = integer_parameter(
+    "limit", "How many `amounts`, and how many `shortfalls`, to return at most.", maximum=1_000_000, default=1_000
+)
+
+
+class AdjustmentHandlers(Handlers):
+    @read_endpoint(
+        "/v1/adjustments",
+        list[documents.Adjustment],
+        query=(SORT, _CURSOR, _LIMIT),
+        tag=_TAG,
+        headers={CURSOR_HEADER: "If there is more: the `cursor` of the next page."},
+        role=Role.ADMIN,
+    )
+    async def list_adjustments(self, _: Request, query: Query) -> HttpAnswer:
+        """All corrections and dividends. The ledger of an account has the money that they have moved."""
+        log_index = await settle_read(self._desk, query)
+        records, cursor, limit = adjustments_of(self._reads.state), query["cursor"], query["limit"]
+        if query["sort"] == "oldest":
+            ids = range(cursor or 1, len(records) + 1)
+        else:
+            ids = range(min(cursor or len(records), len(records)), 0, -1)
+        headers = {CURSOR_HEADER: str(ids[limit])} if len(ids) > limit else {}
+        return HttpAnswer(Items(ids[:limit], lambda one: record_to_json(records[one - 1])), log_index, headers=headers)
+
+    @read_endpoint(
+        "/v1/dry-run",
+        answers.DryRun,
+        query=(_OP._replace(required=True), *_FIELDS, _ROWS),
+        problems=problem_codes.DRY_RUN,
+        tag=_TAG,
+        role=Role.ADMIN,
+    )
+    async def dry_run(self, request: Request, query: Query) -> Copy:
+        """What each account would get from a correction, a dividend or the result of a question. This changes nothing.
+
+        Give the `op` and the fields of the command, without its `explanation`.
+        """
+        await settle_read(self._desk, query)
+        op, caller = query["op"], caller_of(request.scope)
+        fields = {one.name: query[one.name] for one in _FIELDS if one.name in query}
+        if fields.pop("void", None) in TRUE:
+            fields["void"] = True
+        if "explanation" in COMMANDS[op]._fields:
+            fields["explanation"] = "dry run"
+        given = command_from_fields(op, fields, decimals=self._desk.decimals(caller))
+        self._desk.check_level(given)
+        command = await self._desk.with_trade_terms(caller, given)
+        assert isinstance(command, _TRIED)
+
+        def make() -> Json:
+            state = self._reads.state
+            document = _outcome_document(state, dry_run(state, command), query["limit"])
+            if isinstance(command, CorrectTrade) and command.symbol is not None:
+                document["trade"] = _trade_document(command)
+            return document
+
+        return Copy(size_of_dry_run(self._reads.state, command), lambda: self._reads.state.index, make)
+
+    @read_endpoint("/v1/questions", list[answers.Question], tag="Market")
+    async def list_questions(self, _: Request, query: Query) -> Copy:
+        """The questions, oldest first, with the prices and the results of their answers."""
+        await settle_read(self._desk, query)
+
+        def make() -> Items:
+            state = self._reads.state
+            return Items([_question(state, *one) for one in questions_of(state).items()], lambda row: row)
+
+        return Copy(len(instruments_of(self._reads.state)), lambda: self._reads.state.index, make)
+
+
+def _outcome_document(state: State, found: Outcome, limit: int) -> Json:
+    instruments = instruments_of(state)
+    document: Json = {"outcome": found.outcome}
+    if found.refusal is not None:
+        reason, detail = found.refusal
+        document |= {"reason": reason.value, "detail": detail or reason.value.replace("_", " ")}
+    return document | {
+        "results": [{"symbol": one, "price": price_text(price, instruments[one])} for one, price in found.prices],
+        "amount_count": len(found.amounts),
+        "amounts": Items(found.amounts[:limit], _amount_document),
+        "shortfall_count": len(found.shortfalls),
+        "shortfalls": Items(found.shortfalls[:limit], _amount_document),
+    }
+
+
+def _amount_document(row: tuple[str, str, Number]) -> Json:
+    return {"account": row[0], "asset": row[1], "amount": number_text(row[2])}
+
+
+def _trade_document(command: CorrectTrade) -> Json:
+    assert command.trade_price is not None
+    assert command.trade_quantity is not None
+    accounts = command.taker_account, command.maker_account
+    buyer, seller = accounts if command.taker_side is Side.BUY else accounts[::-1]
+    price, quantity = number_text(command.trade_price), number_text(command.trade_quantity)
+    return {"symbol": command.symbol, "price": price, "quantity": quantity, "buyer": buyer, "seller": seller}
+
+
+def _question(state: State, question: str, symbols: list[str]) -> Json:
+    first = instruments_of(state)[symbols[0]]
+    results = {symbol[len(question) + 1 :]: result_of(state, symbol) for symbol in symbols}
+    document: Json = {"question": question, "title": first.title, "quote_asset": first.quote_asset}
+    winner = next((answer for answer, price in results.items() if price == WINNING_PRICE), None)
+    if winner is None:
+        document["status"] = "open" if None in results.values() else "void"
+    else:
+        document |= {"status": "settled", "winner": winner}
+    rows = []
+    for symbol, (answer, result) in zip(symbols, results.items(), strict=True):
+        bid, ask = (None if level is None else level[0] for level in top_of_book(state, symbol))
+        prices = {"bid": bid, "ask": ask, "last_price": last_price_of(state, symbol), "settlement_price": result}
+        texts = {name: price_text(price, first) for name, price in prices.items() if price is not None}
+        rows.append({"answer": answer, "symbol": symbol, "status": status_of(state, symbol).label, **texts})
+    return {**document, "answers": rows}

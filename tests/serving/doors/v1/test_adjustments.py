@@ -1,0 +1,166 @@
+"""Corrections, dividends and questions at /v1. Every answer is also held against OpenAPI."""
+
+from __future__ import annotations
+
+import cbor2
+import pytest
+
+import raftbook
+from raftbook.errors import ProblemError
+from raftbook.formats.json import command_from_fields
+from raftbook.records.history.extent import Extent
+from raftbook.serving.desk import trade_terms
+from raftbook.serving.server.formats import slices
+from tests.serving.doors.v1.conftest import open_market
+from tests.serving.doors.v1.test_venue import NEXT, enter, read
+from tests.support.contracts import CONTRACTS, RACE, trade
+from tests.support.memory_node import MemoryNode, make_config
+
+WHY = {"explanation": "mistyped"}
+DIVIDEND = {"op": "pay_dividend", "asset": "USD", "amount": "0.01", "paid_asset": "USD", "from_account": "bob"}
+
+
+def correction(trade_id):
+    return {"op": "correct_trade", "trade_id": trade_id, **WHY}
+
+
+def amounts(rows):
+    return {row["account"]: row["amount"] for row in rows}
+
+
+@pytest.fixture
+def books_keep_no_trades(monkeypatch):
+    monkeypatch.setattr(trade_terms, "kept_trade", lambda *_: None)
+
+
+async def test_the_node_adds_the_terms_at_every_way_in_and_takes_none_from_a_client(market, client):
+    await market.enter(*CONTRACTS, *(one for _ in range(5) for one in trade("RAIN", "0.70", "10")))
+    http = market.http
+    assert (await http.post("/v1/trades/1/correction", json=WHY)).json()["status"] == "accepted"
+    batch = (await http.post("/v1/commands", json=[correction(9), correction(2)])).json()
+    assert [report.get("detail") for report in batch] == ["there is no trade 9; the latest trade has the id 5", None]
+    in_cbor = {"content": cbor2.dumps([correction(3)]), "headers": {"Content-Type": "application/cbor"}}
+    assert (await http.post("/v1/commands", **in_cbor)).is_success
+    await client.say(**correction(9), request_id=1)
+    await client.say(**correction(4), request_id=2, encoding="cbor")
+    await client.say(**correction(4), request_id=3)
+    unknown, done, again = [await client.hear() for _ in range(3)]
+    assert (unknown["error"]["code"], done["request_id"], again["request_id"]) == ("unknown_trade", 2, 3)
+    assert "duplicate" in str(again)
+
+    forged = {**correction(5), "symbol": "RAIN", "trade_price": "0.01"}
+    assert (await http.post("/v1/commands", json=[forged])).json()[0]["reason"] == "malformed"
+    assert (await http.post("/v1/trades/5/correction", json=forged)).status_code == 400
+    assert (await client.ask(**forged))["error"]["code"] == "malformed"
+    assert [one["trade_id"] for one in await read(http, "/v1/adjustments")] == [4, 3, 2, 1]
+    assert [one["quantity"] for one in await read(http, "/v1/positions")] == ["10", "-10"]
+
+
+@pytest.mark.usefixtures("books_keep_no_trades")
+async def test_an_old_trade_comes_from_the_history_and_a_missing_one_is_not_denied(http, service, monkeypatch):
+    await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"), *trade("RAIN", "0.60", "1"))
+    assert (await http.post("/v1/trades/2/correction", json=WHY)).json()["events"][0]["price"] == "0.60"
+    monkeypatch.setattr(service.history, "restored", lambda: service.history.store.skip(service.state.index, []))
+    with service.by_snapshot():
+        service.execute(
+            *(command_from_fields("new", {**one, "client_order_id": "c"}) for one in trade("RAIN", "0.5", "1"))
+        )
+    for answer in (
+        await http.post("/v1/trades/3/correction", json=WHY),
+        await http.post("/v1/commands", json=[correction(3)]),
+    ):
+        assert (answer.status_code, "has a gap" in answer.json()["detail"]) == (503, True)
+
+    ask = service.history.ask
+
+    async def after_removal(question, kind, **waiting):
+        return Extent(service.state.index, 5) if kind is Extent else await ask(question, kind, **waiting)
+
+    monkeypatch.setattr(service.history, "ask", after_removal)
+    assert "no longer keeps it" in (await http.post("/v1/trades/3/correction", json=WHY)).json()["detail"]
+    assert (await http.post("/v1/trades/2/correction", json=WHY)).json()["events"][0]["duplicate"]
+
+
+async def test_a_node_that_cannot_catch_up_does_not_deny_a_trade(monkeypatch):
+    monkeypatch.setattr(trade_terms, "PATIENCE_S", 0.01)
+    service = MemoryNode(make_config("127.0.0.1:1", "127.0.0.1:2"))
+    async with open_market(service) as http:
+        service.lose_majority()
+        answer = await http.post("/v1/trades/1/correction", json=WHY)
+    assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
+
+
+@pytest.mark.parametrize("largest_copy", [0, slices.LARGEST_COPY])
+async def test_a_dry_run_shows_what_the_command_then_does(http, monkeypatch, largest_copy):
+    await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))
+    monkeypatch.setattr(slices, "LARGEST_COPY", largest_copy)
+
+    async def balances():
+        return {one["account"]: int(one["balance"].replace(".", "")) for one in await read(http, "/v1/balances")}
+
+    for command, why in (
+        ({"op": "correct_trade", "trade_id": 2}, WHY),
+        ({**DIVIDEND, "reference": "q1"}, {}),
+        ({"op": "settle_question", "question": "RACE", "winner": "BEN"}, {}),
+        ({"op": "correct_question", "question": "RACE", "void": True}, WHY),
+    ):
+        before, tried = await balances(), await read(http, "/v1/dry-run", **command)
+        assert (tried["outcome"], await balances()) == ("possible", before)
+        await enter(http, command | why)
+        after = await balances()
+        changes = {name: after.get(name, 0) - before.get(name, 0) for name in before | after}
+        expected = {name: int(text.replace(".", "")) for name, text in amounts(tried["amounts"]).items()}
+        assert {name: change for name, change in changes.items() if change} == expected != {}
+        assert (await read(http, "/v1/dry-run", **command))["outcome"] == "duplicate"
+
+
+async def test_a_dry_run_names_who_lacks_what_and_refuses_bad_fields(http):
+    await enter(http, *CONTRACTS)
+    tried = await read(http, "/v1/dry-run", **DIVIDEND | {"amount": "10", "reference": "r", "limit": 1})
+    assert (tried["reason"], amounts(tried["shortfalls"])) == ("insufficient_funds", {"bob": "10000.00"})
+    assert (tried["amount_count"], amounts(tried["amounts"])) == (2, {"alice": "100000.00"})
+    assert (await read(http, "/v1/dry-run", op="correct_settlement", symbol="RAIN", price=1))["reason"] == "not_settled"
+    for query in ("op=new", "op=correct_trade", "op=correct_trade&trade_id=1&symbol=RAIN"):
+        assert (await http.get(f"/v1/dry-run?{query}")).json()["code"] == "malformed"
+
+
+async def test_adjustments_come_in_pages(http):
+    await enter(http, *CONTRACTS, *({**DIVIDEND, "reference": f"r{number}"} for number in range(3)))
+    for sort, expected in (("newest", [3, 2, 1]), ("oldest", [1, 2, 3])):
+        first = await http.get("/v1/adjustments", params={"sort": sort, "limit": 2})
+        last = await http.get("/v1/adjustments", params={"sort": sort, "cursor": first.headers[NEXT]})
+        assert [one["adjustment_id"] for one in first.json() + last.json()] == expected
+        assert NEXT not in last.headers
+
+
+async def test_a_question_has_its_prices_and_its_result(http):
+    await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "1"), trade("RACE-ANN", "0.40", "1")[0])
+    (race,) = await read(http, "/v1/questions")
+    ann = {"answer": "ANN", "symbol": "RACE-ANN", "status": "trading", "ask": "0.40", "last_price": "0.30"}
+    assert (race["status"], race["answers"][0]) == ("open", ann)
+    await enter(http, {"op": "settle_question", "question": "RACE", "void": True})
+    (race,) = await read(http, "/v1/questions")
+    assert (race["status"], [one["settlement_price"] for one in race["answers"]]) == ("void", ["0.34", "0.33", "0.33"])
+
+
+def test_the_client_has_a_method_for_each_in_memory():
+    with raftbook.in_memory("prediction") as exchange:
+        exchange.add_question("CUP", ["ANN", "BEN"], title="Who wins?", quote_asset="USD", max_position=5)
+        assert exchange.buy("CUP-ANN", 6, price=0.3, account="alice")["reason"] == "position_limit"
+        exchange.set_limits("CUP-ANN", max_position=0)
+        exchange.submit_many([*trade("CUP-ANN", "0.30", "10"), *trade("CUP-ANN", "0.90", "10")])
+        assert exchange.dry_run(correction(2))["trade"]["buyer"] == "alice"
+        exchange.correct_trade(2, **WHY)
+        exchange.settle_question("CUP", winner="BEN")
+        exchange.correct_question("CUP", winner="ANN", **WHY)
+        exchange.set_status("RAIN", "halted")
+        exchange.settle("RAIN", 1)
+        exchange.correct_settlement("RAIN", 0, **WHY)
+        exchange.pay_dividend("USD", 0.01, "USD", from_account="bob", reference="q1")
+        kinds = [one["adjustment_type"] for one in exchange.adjustments()]
+        assert (kinds, exchange.questions()[-1]["winner"]) == (["trade", "question", "settlement", "dividend"], "ANN")
+        assert exchange.balances(account="alice")[0]["balance"] == "1017.07"
+        with pytest.raises(ValueError, match="either winner or void"):
+            exchange.settle_question("CUP")
+        with pytest.raises(ProblemError, match="no trade 3"):
+            exchange.dry_run(correction(3))
