@@ -296,6 +296,7 @@ def movement_line(movement: Json) -> str:
     of_trade = f"{movement['cause']} {movement.get('trade_id')} of {movement.get('symbol')}"
     name = movement.get("reference") or f"of {movement['symbol']}"
     cause = of_trade if "trade_id" in movement else f"{movement['cause']} {name}"
+    cause += f": {movement['explanation']}" if "explanation" in movement else ""
     amounts = f"{movement['amount']:>16}  {movement['balance']:>16} {movement['asset']}"
     return f"{utc_time(movement['timestamp'])}  {movement['account']:<16}  {amounts:<40}  {cause}"
 

@@ -37,11 +37,11 @@ REPORT_COLUMNS: Final = (
 """`outcome` is the report's `status`; `status` is the order's."""
 TRADE_COLUMNS: Final = (
     *("trade_id", "symbol", "price", "quantity", "taker_side", "maker_order_id", "taker_order_id", "log_index"),
-    *("timestamp", "auction"),
+    *("timestamp", "auction", "corrected"),
 )
 FILL_COLUMNS: Final = (
     *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
-    *("client_order_id", "closes_order", "auction", "log_index", "fee_asset", "closed_quantity"),
+    *("client_order_id", "closes_order", "auction", "log_index", "fee_asset", "closed_quantity", "corrected"),
 )
 ENDED_ORDER_COLUMNS: Final = (
     *(*_FIRST_ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason"),
@@ -50,7 +50,7 @@ ENDED_ORDER_COLUMNS: Final = (
 TRANSFER_COLUMNS: Final = ("timestamp", "op", "account", "to_account", "asset", "amount", "reference", "log_index")
 LEDGER_COLUMNS: Final = (
     *("timestamp", "account", "asset", "amount", "balance", "cause", "trade_id", "symbol", "order_id", "reference"),
-    *("other_account", "log_index"),
+    *("other_account", "log_index", "adjustment_id", "explanation", "dividend_asset"),
 )
 SETTLEMENT_COLUMNS: Final = (
     "timestamp",
@@ -62,6 +62,7 @@ SETTLEMENT_COLUMNS: Final = (
     "amount",
     "profit",
     "log_index",
+    "corrected_price",
 )
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 POSITION_COLUMNS: Final = ("account", "symbol", "quantity", "paid", "value", "profit")
@@ -77,7 +78,7 @@ INSTRUMENT_COLUMNS: Final = (
 _TEXTS: Final = (
     *("client_order_id", "account", "to_account", "asset", "reference", "symbol", "origin", "reason", "detail"),
     *("fee_asset", "other_account", "client_list_id", "label", "title", "base_asset", "quote_asset", "shard"),
-    *("without", "name"),
+    *("without", "name", "explanation", "dividend_asset"),
 )
 _NUMBER: Final = r"(\d+([., ]\d{3})*([.,]\d*)?|[.,]\d+)(e[+-]?\d+)?"
 _MONTH: Final = (

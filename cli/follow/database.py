@@ -6,8 +6,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
 
+from cli.display.tables import Json
 from cli.follow.drivers import Driver
-from cli.follow.tables import BALANCES, GAPS, POSITION, TABLES, VERSION, Holding, Position, Row
+from cli.follow.tables import ADDED, BALANCES, GAPS, POSITION, TABLES, VERSION, Holding, Position, Row
 from raftbook.errors import DatabaseError
 
 
@@ -42,13 +43,16 @@ class Database:
             raise DatabaseError(
                 f"{POSITION} in {name} has {len(versions)} rows, not one; restore it, or {driver.elsewhere}"
             )
-        if versions != [VERSION]:
+        if versions[0] not in (1, VERSION):
             raise DatabaseError(
                 f"the tables in {name} have version {versions[0]}, and this release writes version {VERSION}; "
                 "use the release that made them"
             )
         for table, wanted in TABLES.items():
-            if lacking := [column for column in wanted.columns if column not in found.get(table, ())]:
+            later = ADDED.get(table, ()) if versions[0] == 1 else ()
+            if taken := [column for column in later if column in found.get(table, ())]:
+                raise DatabaseError(f"this release adds the column {taken[0]} to {table} in {name}; rename yours first")
+            if lacking := [column for column in wanted.columns if column not in (*found.get(table, ()), *later)]:
                 what = f"the column {lacking[0]} of the table {table}" if table in found else f"the table {table}"
                 raise DatabaseError(f"{name} lacks {what}; restore it, or {driver.elsewhere}")
         self._check_balances()
@@ -69,12 +73,28 @@ class Database:
             if (stored := self._position()) is not None:
                 return stored
             for name, table in TABLES.items():
-                columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in table.columns.items())
+                first = {column: kind for column, kind in table.columns.items() if column not in ADDED.get(name, ())}
+                columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in first.items())
                 driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
                 for index in map(str.split, table.indexes):
                     driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
+            self._add_columns()
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
         return position
+
+    def upgrade(self) -> None:
+        """Converts the tables of version 1, unless another follower has just done so. It rewrites no row."""
+        with self._driver.transaction():
+            # This comes first, so that the follower of the earlier release has ended its write, and begins no other.
+            if self._driver.execute(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = 1 RETURNING 1"):
+                self._add_columns()
+
+    def _add_columns(self) -> None:
+        for table, columns in ADDED.items():
+            for column in columns:
+                kind = TABLES[table].columns[column]
+                default = " DEFAULT false" if kind == "flag" else ""
+                self._driver.execute(f'ALTER TABLE {table} ADD COLUMN "{column}" {self._driver.types[kind]}{default}')
 
     def settle_in(self) -> None:
         """Call this once the tables are known to be ours."""
@@ -101,8 +121,8 @@ class Database:
                 self._check_balances()
         return found
 
-    def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]]) -> bool:
-        """Returns False, and writes nothing, if the copy is not at `before` any more."""
+    def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]], stretch: Json) -> bool:
+        """Adds the rows, and marks what `stretch` corrects. Returns False if the copy is not at `before` any more."""
         driver = self._driver
         assignments = ", ".join(f'"{name}" = ?' for name in Position._fields)
         condition = " AND ".join(f'"{name}" = ?' for name in Position._fields)
@@ -122,4 +142,17 @@ class Database:
                     )
                 elif added:
                     driver.insert(name, _quoted(TABLES[name].columns), added)
+            self._mark(stretch)
         return True
+
+    def _mark(self, stretch: Json) -> None:
+        if trades := [[trade_id] for trade_id in stretch.get("corrected_trades", ())]:
+            for table in ("trades", "fills"):
+                sql = f"UPDATE {table} SET corrected = true WHERE trade_id = ? AND NOT corrected"
+                self._driver.execute_many(sql, trades)
+        for symbol, price in stretch.get("corrected_prices", {}).items():
+            self._driver.execute(
+                "UPDATE settlements SET corrected_price = nullif(?, price) "
+                "WHERE symbol = ? AND CAST(quantity AS numeric) <> 0 AND coalesce(corrected_price, price) <> ?",
+                [price, symbol, price],
+            )

@@ -85,7 +85,7 @@ class Follower:
             if "resumes_at" in stretch:
                 rows = {GAPS: [[position.log_index, after.log_index - 1]]}
                 after = after._replace(has_gaps=True, balance_count=0)
-            if after != position and not self._database.write(position, after, rows):
+            if after != position and not self._database.write(position, after, rows, stretch):
                 await asyncio.sleep(RETRY_S)  # Another follower has written first. It may go on for a while.
                 self._balances.clear()
                 position = self._database.position() or await self._begin()
@@ -109,7 +109,7 @@ class Follower:
         return position
 
     async def _begin(self) -> Position:
-        """Checks that the copy and the cluster belong together. Makes the tables at the first start."""
+        """Checks that the copy and the cluster belong together. Makes the tables, or converts them."""
         position = self._database.position()
         answer = await self._ask_first()
         if not _origin_of(answer)[1]:
@@ -128,6 +128,14 @@ class Follower:
         committed = await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
         if committed.log_index < position.log_index - 1:
             raise self._restored()
+        if position.version < VERSION:
+            self._database.upgrade()
+            tell(f"the tables in {self._database.name} have new columns for corrections and dividends")
+            return await self._begin()
+        # The follower of an earlier release passes corrections without marking them. This answer has all of them.
+        first_stretch = cast("Json", answer.document)
+        if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:
+            self._database.write(position, position, {}, first_stretch)
         if self._committed_index is None and position.accounts != "*":
             tell(f"this key copies only the rows of these accounts: {position.accounts}")
         self._committed_index = self._committed_index or committed.log_index
@@ -141,7 +149,7 @@ class Follower:
 
     async def _ask_first(self) -> Answer:
         try:
-            return await self._client.get("/v1/history/rows", {}, wait_s=_WAIT_S)
+            return await self._client.get("/v1/history/rows", {"consistency": "linearizable"}, wait_s=_WAIT_S)
         except ProblemError as problem:
             if problem.code != "no_such_endpoint":
                 raise

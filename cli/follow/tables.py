@@ -14,8 +14,15 @@ from typing import Any, Final, NamedTuple
 from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Of the tables. A release that changes them raises it, and converts those of earlier versions."""
+ADDED: Final = {
+    "trades": ("corrected",),
+    "fills": ("corrected",),
+    "settlements": ("corrected_price",),
+    "ledger": ("adjustment_id", "explanation", "dividend_asset"),
+}
+"""The columns that version 1 lacks. They are the last ones of their tables."""
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"

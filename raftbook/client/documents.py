@@ -226,6 +226,7 @@ class Trade(TypedDict):
     """A trade. Feeds do not include accounts and client order ids.
 
     If the cluster requires API keys, you see the account and client order id of your own orders only.
+    In lists of trades, one that the operator has taken back is `corrected`.
     """
 
     symbol: str
@@ -249,6 +250,7 @@ class Trade(TypedDict):
     taker_fee_asset: NotRequired[str]
     maker_closed_quantity: NotRequired[str]
     taker_closed_quantity: NotRequired[str]
+    corrected: NotRequired[bool]
     previous_trade_id: NotRequired[int]
 
 
@@ -257,6 +259,7 @@ class Fill(TypedDict):
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     In a contract, `closed_quantity` is how much of the account's position the fill has closed.
+    It is `corrected` if the operator has taken the trade back.
     """
 
     trade_id: int
@@ -275,6 +278,7 @@ class Fill(TypedDict):
     auction: NotRequired[bool]
     closes_order: NotRequired[bool]
     closed_quantity: NotRequired[str]
+    corrected: NotRequired[bool]
 
 
 class LedgerLine(TypedDict):
@@ -282,8 +286,11 @@ class LedgerLine(TypedDict):
 
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
     `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
-    `settlement` has the `symbol` of its contract. The other causes have a `reference`, and a `transfer` has the
-    `other_account`.
+    `settlement` has the `symbol` of its contract. A `deposit`, a `withdraw` and a `transfer` have a `reference`, and a
+    `transfer` has the `other_account`.
+
+    A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
+    `dividend_asset` on which it was paid. Both have an `adjustment_id`.
     """
 
     log_index: int
@@ -292,12 +299,26 @@ class LedgerLine(TypedDict):
     asset: str
     amount: str
     balance: str | None
-    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer", "settlement"]
+    cause: Literal[
+        "trade",
+        "fee",
+        "deposit",
+        "withdraw",
+        "transfer",
+        "settlement",
+        "trade_correction",
+        "fee_correction",
+        "settlement_correction",
+        "dividend",
+    ]
     trade_id: NotRequired[int]
     symbol: NotRequired[str]
     order_id: NotRequired[int]
     reference: NotRequired[str]
     other_account: NotRequired[str]
+    adjustment_id: NotRequired[int]
+    explanation: NotRequired[str]
+    dividend_asset: NotRequired[str]
 
 
 class Candle(TypedDict):
@@ -1058,6 +1079,7 @@ class Event(TypedDict, total=False):
     taker_fee_asset: str
     maker_closed_quantity: str
     taker_closed_quantity: str
+    corrected: bool
     canceled_count: int
     price_decimals: int
     quantity_decimals: int
@@ -1135,6 +1157,7 @@ class Event(TypedDict, total=False):
     end_time: int
     offsets: list[Any]
     profit: str
+    corrected_price: str
     winner: str
     void: bool
     adjustment_id: int

@@ -17,7 +17,9 @@ TIMES: Final = (
     *("timestamp", "expire_time", "accepted_at", "ended_at", "created_at", "revoked_at", "cancel_at", "start"),
     *("trailing_since", "forget_at", "volatility_auction_since"),
 )
-_TEXTS: Final = re.compile(r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node|title)")
+_TEXTS: Final = re.compile(
+    r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node|title|explanation)"
+)
 """Fields that may look like numbers."""
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 

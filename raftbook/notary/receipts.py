@@ -26,9 +26,9 @@ _HEAD: Final = re.compile(f"{_TITLE}\n{CLUSTER_LINE}")
 _NUMBER: Final = re.compile("[0-9]{1,19}")
 _FILL_FIELDS: Final = (
     *("trade_id", "log_index", "timestamp", "symbol", "account", "order_id", "client_order_id", "side", "price"),
-    *("quantity", "liquidity", "fee", "fee_asset", "auction", "closes_order", "closed_quantity"),
+    *("quantity", "liquidity", "fee", "fee_asset", "auction", "closes_order", "closed_quantity", "corrected"),
 )
-"""Frozen. A field that fills get later is not signed."""
+"""All voters must write the same text. So a new field is signed only if no fill has it below a new feature level."""
 
 
 def _text(cluster_id: str, lines: Iterable[tuple[str, object]]) -> str:

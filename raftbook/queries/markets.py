@@ -144,6 +144,24 @@ def recent_trades(state: State, symbol: str, from_trade_id: int | None = None, l
     return [*map(decode_trade, kept if limit is None else kept[max(0, len(kept) - limit) :])]
 
 
+def is_corrected(state: State, trade_id: int) -> bool:
+    """Whether a correction has taken the trade back."""
+    return state.exchange.adjustments.of_trade(trade_id) is not None
+
+
+def all_corrected(state: State) -> tuple[list[int], list[str]]:
+    """The ids of the trades that were taken back, and the contracts whose result was corrected. O(adjustments)."""
+    records = state.exchange.adjustments.records
+    names = {one.question or one.symbol for one in records if one.trade_id is None} - {None}
+    contracts = [one for one in state.exchange.instruments.values() if (one.question or one.symbol) in names]
+    return [one.trade_id for one in records if one.trade_id is not None], [one.symbol for one in contracts]
+
+
+def result_of(state: State, symbol: str) -> int | None:
+    """The price at which a contract is settled, after all corrections. None if it is not settled."""
+    return state.exchange.books[symbol].settlement_price
+
+
 def trades_known_until(state: State, symbol: str, assumed: int) -> int:
     """The time before which the instrument gets no more trades, if no command from before `assumed` is still to come.
 

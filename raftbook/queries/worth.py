@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from raftbook.engine.contracts import position_record
 from raftbook.queries import State
-from raftbook.queries.markets import kept_trades
+from raftbook.queries.markets import is_corrected, kept_trades
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import POWERS_OF_TEN, fine_units
@@ -49,12 +49,14 @@ def held_by(state: State, account: str, contracts: Iterable[str]) -> Held:
 def median_price(state: State, symbol: str) -> int | None:
     """The median price of the latest trades, weighted by their quantities. None if there is no trade.
 
-    Trades of an account with itself do not count. If half of the quantity is on either side, the earlier price counts.
-    So a trade sets a price outside those of the others only if it is larger than all of them together.
+    Trades that were taken back do not count, nor do those of an account with itself. If half of the quantity is on
+    either side, the earlier price counts. So a trade sets a price outside those of the others only if it is larger than
+    all of them together.
     """
     quantities: Counter[int] = Counter()
     newest_first = map(decode_trade, reversed(kept_trades(state, symbol)[0]))
-    counted = islice((one for one in newest_first if one.maker_account != one.taker_account), TRADES_OF_A_PRICE)
+    standing = (one for one in newest_first if not is_corrected(state, one.trade_id))
+    counted = islice((one for one in standing if one.maker_account != one.taker_account), TRADES_OF_A_PRICE)
     for trade in reversed(list(counted)):
         quantities[trade.price] += trade.quantity
     total, below, medians = quantities.total(), 0, []
@@ -65,18 +67,22 @@ def median_price(state: State, symbol: str) -> int | None:
     return next((price for price in quantities if price in medians), None)
 
 
+def _moment_of(state: State, symbol: str) -> object:
+    return state.exchange.books[symbol].trades[-1:], len(state.exchange.adjustments.records)
+
+
 class Medians:
-    """Remembers the `median_price` of each symbol until it trades again."""
+    """Remembers the `median_price` of each symbol until it trades again, or until the next adjustment."""
 
     def __init__(self) -> None:
-        self._known: dict[str, tuple[list[bytes], int | None]] = {}
+        self._known: dict[str, tuple[object, int | None]] = {}
 
     def is_known(self, state: State, symbol: str) -> bool:
-        return symbol in self._known and self._known[symbol][0] == state.exchange.books[symbol].trades[-1:]
+        return symbol in self._known and self._known[symbol][0] == _moment_of(state, symbol)
 
     def of(self, state: State, symbol: str) -> int | None:
         if not self.is_known(state, symbol):
-            self._known[symbol] = state.exchange.books[symbol].trades[-1:], median_price(state, symbol)
+            self._known[symbol] = _moment_of(state, symbol), median_price(state, symbol)
         return self._known[symbol][1]
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import csv
 import json
 import re
 import sqlite3
@@ -18,6 +20,7 @@ from cli.follow.drivers import Sqlite
 from cli.follow.lag import Lag
 from cli.main import app
 from raftbook.client import connect
+from raftbook.engine import CorrectSettlement, Number, PayDividend
 from raftbook.errors import DatabaseAwayError, DatabaseError
 from raftbook.security.signing import format_key
 from raftbook.serving.desk.pressure import Pressure
@@ -28,9 +31,9 @@ from raftbook.trials.simulation.workload import OrderFlow
 from tests.cli.served_node import served_node
 from tests.support.api_keys import creation_of
 from tests.support.contracts import CONTRACTS, trade
-from tests.support.database_copy import assert_equals_exports
+from tests.support.database_copy import as_last_release, assert_equals_exports
 from tests.support.keyed_venue import ADMIN, ALICES_READER, READER
-from tests.support.money import MONEY
+from tests.support.money import MONEY, take_back
 
 SELL = {"op": "new", "symbol": "SPOT", "account": "bob", "side": "sell", "quantity": "1"}
 PAST = (
@@ -100,6 +103,79 @@ def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch,
         assert [json.loads(follow(url, file).stdout)["new_trades"] for _ in range(2)] == [1, 0]
         assert compared(url, file)["trades"] == 8
     assert run(file, "SELECT price, date(timestamp) FROM trades WHERE trade_id = 1") == [("10.11", "2023-11-14")]
+
+
+def adjust(node):
+    """Trade 8 has moved no money."""
+    take_back(node, 2, "=1+1")
+    take_back(node, 8)
+    node.execute(CorrectSettlement("RAIN", Number(9, 1), "007"), PayDividend("COIN", Number(5, 1), "USD", "bob", "q1"))
+
+
+@pytest.mark.parametrize("copied_by", ["this release", "the last release", "the last release, with the corrections"])
+def test_a_copy_gets_corrections_and_dividends(file, monkeypatch, copied_by):
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 5)
+    is_late, loops = copied_by.endswith("corrections"), []
+
+    def prepare(node):
+        loops.append((asyncio.get_running_loop(), node))
+        if is_late:
+            adjust(node)
+
+    async def adjust_now():
+        adjust(loops[0][1])
+
+    with served_node(*PAST, *trade("ACME", "5", "1"), prepare=prepare) as url:
+        assert follow(url, file).exit_code == 0
+        columns = [run(file, f"SELECT name FROM pragma_table_info('{table}')") for table in ("trades", "ledger")]
+        if copied_by != "this release":
+            with closing(sqlite3.connect(file)) as database, database:
+                as_last_release(database)
+        if not is_late:
+            asyncio.run_coroutine_threadsafe(adjust_now(), loops[0][0]).result()
+        if copied_by == "this release":  # As if it had run all the time, it learns of them only in their stretches.
+            monkeypatch.setattr(history, "all_corrected", lambda _: ([], []))
+        finished = follow(url, file)
+        assert finished.exit_code == 0, finished.stderr
+        if not is_late:
+            compared(url, file)
+    assert [run(file, f"SELECT name FROM pragma_table_info('{table}')") for table in ("trades", "ledger")] == columns
+    assert run(file, "SELECT trade_id FROM trades WHERE corrected") == [(2,), (8,)]
+    assert run(file, "SELECT count(*), sum(corrected) FROM fills WHERE corrected IS NOT NULL") == [(16, 4)]
+    assert run(file, "SELECT price, corrected_price FROM settlements") == [("1.00", "0.90")] * 2
+    assert run(file, "SELECT cause, amount FROM ledger WHERE account = 'alice' ORDER BY id")[-5:] == [
+        ("trade_correction", "-1"),
+        ("trade_correction", "10.12"),
+        ("fee_correction", "0.01"),
+        ("settlement_correction", "-0.80"),
+        ("dividend", "2.50"),
+    ]
+
+
+def test_lists_and_exports_show_corrections_and_dividends():
+    def shown(*arguments):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url])
+        assert finished.exit_code == 0, finished.stderr
+        return finished.stdout.splitlines()
+
+    def exported(what, *more):
+        return list(csv.DictReader(shown("history", "export", "--what", what, *more)))
+
+    with served_node(*PAST, *trade("ACME", "5", "1"), prepare=adjust) as url, connect(url) as client:
+        assert [one.get("corrected") for one in client.trades("SPOT")] == [None, True, None, None, None, None]
+        assert [row["trade_id"] for row in exported("trades") if row["corrected"] == "true"] == ["2", "8"]
+        for command, count in ((("trades", "SPOT"), 1), (("fills",), 4), (("settlements",), 1)):
+            assert sum("corrected" in line for line in shown(*command, "-o", "table")) == count
+        names = ("adjustment_id", "explanation", "trade_id", "symbol", "reference", "dividend_asset")
+        assert [[*map(row.get, names)] for row in exported("ledger", "--account", "alice")[-3:]] == [
+            ["1", "'=1+1", "2", "SPOT", "", ""],
+            ["3", "'007", "", "RAIN", "", ""],
+            ["4", "", "", "", "q1", "COIN"],
+        ]
+        last = exported("transfers", "--account", "venue")[-1]
+        assert (last["op"], last["account"], last["reference"]) == ("fee_correction", "venue", "trade-2")
+        usd = next(one for one in client.money() if one["asset"] == "USD")
+        assert (usd["balances"], usd["fees_earned"]) == (usd["net_deposits"], usd["fee_balances"])
 
 
 def test_in_a_burst_of_orders_a_copy_is_slowed_until_it_is_far_behind(file, monkeypatch):
@@ -190,8 +266,9 @@ def test_a_key_for_some_accounts_copies_only_these(file):
         ("DROP TABLE raftbook_position", "has a table trades that raftbook did not make; name another file"),
         ("DROP TABLE fills", "lacks the table fills"),
         ("ALTER TABLE fills DROP COLUMN fee", "lacks the column fee of the table fills"),
+        ("UPDATE raftbook_position SET version = 1", "adds the column corrected to trades .* rename yours"),
         ("DELETE FROM raftbook_position", "has 0 rows"),
-        ("UPDATE raftbook_position SET version = 2", "have version 2.* use the release that made them"),
+        ("UPDATE raftbook_position SET version = 3", "have version 3.* use the release that made them"),
         ("UPDATE raftbook_position SET cursor = rtrim(cursor, '0')", "has rows that the cluster does not have"),
         ("UPDATE raftbook_position SET cluster = 'other'", "is a copy of the cluster other.* Check --url"),
     ],

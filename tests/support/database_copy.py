@@ -23,6 +23,16 @@ def _exact(what, rows):
     )
 
 
+def as_last_release(database):
+    """Makes the copy one of version 1, which release 0.4.0 wrote."""
+    for table, column in (
+        *(("trades", "corrected"), ("fills", "corrected"), ("settlements", "corrected_price")),
+        *(("ledger", "adjustment_id"), ("ledger", "explanation"), ("ledger", "dividend_asset")),
+    ):
+        database.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
+    database.execute("UPDATE raftbook_position SET version = 1")
+
+
 def assert_equals_exports(database, url, raftbook, api_key=None):
     """Returns the number of rows of each table. `raftbook` runs a command at the cluster, and returns its output."""
     with connect(url, api_key=api_key) as client:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from raftbook.engine import CorrectTrade, with_trade
 from raftbook.formats.json import command_from_fields
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SPOT = {
@@ -30,6 +32,15 @@ MONEY = (
 def fund(service) -> None:
     for command in MONEY:
         service.execute(command_from_fields(command["op"], command))
+
+
+def take_back(service, trade_id: int, explanation: str = "mistyped") -> None:
+    """Corrects one of the latest trades at a node in memory."""
+    exchange = service.state.exchange
+    trades = (decode_trade(raw) for book in exchange.books.values() for raw in book.trades)
+    trade = next(one for one in trades if one.trade_id == trade_id)
+    service.execute(with_trade(CorrectTrade(trade_id, explanation), trade, exchange.instruments[trade.symbol]))
+    assert exchange.adjustments.of_trade(trade_id) is not None
 
 
 def balances_of(documents: list[dict]) -> dict[tuple[str, str], tuple[str, str]]:

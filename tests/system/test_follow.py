@@ -16,7 +16,10 @@ from raftbook.client import connect
 from raftbook.trials.processes.local_cluster import ACME, PROJECT_FOLDER
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
-from tests.support.database_copy import assert_equals_exports
+from tests.cli import test_follow as in_process
+from tests.cli.served_node import served_node
+from tests.support.contracts import trade
+from tests.support.database_copy import as_last_release, assert_equals_exports
 from tests.support.postgres import NEEDS_POSTGRES, PASSWORD, postgres
 from tests.support.waiting import until
 from tests.system.clients import Clients, accounts_of
@@ -140,3 +143,18 @@ async def test_a_wrong_password_and_tables_of_others_stop_it(make_cluster, tmp_p
         ]
         database.execute("DROP TABLE orders")
         assert follow(server.url.replace(f":{PASSWORD}", ""), PGPASSWORD=PASSWORD).returncode == 0
+        await asyncio.to_thread(assert_an_earlier_copy_is_converted, server)
+
+
+def assert_an_earlier_copy_is_converted(server):
+    """The follower of the last release has passed the corrections."""
+    commands = (*in_process.PAST, *trade("ACME", "5", "1"))
+    with served_node(*commands, prepare=in_process.adjust) as url, opened(server) as database:
+        assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
+        as_last_release(database)
+        assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
+        corrected = database.execute("SELECT trade_id FROM fills WHERE corrected ORDER BY 1").fetchall()
+        assert corrected == [(2,), (2,), (8,), (8,)]
+        assert database.execute("SELECT corrected_price FROM settlements").fetchall() == [(Decimal("0.9"),)] * 2
+        assert database.execute(VOLUME.replace("now()", "'2023-11-14'")).fetchall()[-1][:2] == ("SPOT", 5)
+        assert database.execute(PROOF).fetchall() == []

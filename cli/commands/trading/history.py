@@ -265,15 +265,15 @@ async def _pages(client: Any, what: str, account: str | None, **conditions: obje
 
 
 def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
-    """The lines of a ledger that no fill or settlement has. A fee has only one account: the other is in its trade."""
+    """The transfers and the collected fees of a ledger. A fee has only one account: the other is in its trade."""
     for line in lines:
         account, other, is_paid = line["account"], line.get("other_account"), line["amount"].startswith("-")
         is_second = other == account and not is_paid  # A transfer to itself has two lines.
-        if "order_id" in line or line["cause"] == "settlement" or is_second:
+        if "order_id" in line or line["cause"] in ("settlement", "settlement_correction", "dividend") or is_second:
             continue
         payer, payee = (account, other) if is_paid or line["cause"] == "deposit" else (other, account)
         row = {
-            "event": "trade" if line["cause"] == "fee" else "transferred",
+            "event": "trade" if "trade_id" in line else "transferred",
             "log_index": line["log_index"],
             "timestamp": line["timestamp"],
             "op": line["cause"],

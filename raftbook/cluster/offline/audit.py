@@ -5,6 +5,7 @@ After each entry, it compares its books with the balances of the exchange. So it
 
 - The balances of an asset and the collateral of its contracts add up to its deposits minus its withdrawals.
 - The collateral of a contract is what its positions are owed, and a settlement pays exactly that.
+- A correction or a dividend only moves money between accounts and collateral.
 - No account has less than nothing free.
 - No accepted order ends because money is missing.
 """
@@ -18,18 +19,29 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.formats.json import Json, decimal_text, record_to_json
 from raftbook.records.history.money.movements import (
-    FEE,
     Change,
     amount_of,
+    change_by_movement,
     changes_by_payout,
     changes_by_trade,
     changes_by_transfer,
+    is_collected,
 )
-from raftbook.vocabulary.events import AssetEvent, OrderEvent, PositionEvent, SettlementEvent, Trade, TransferEvent
+from raftbook.vocabulary.events import (
+    AssetEvent,
+    FillCorrection,
+    MovementEvent,
+    OrderEvent,
+    PositionEvent,
+    SettlementEvent,
+    Trade,
+    TransferEvent,
+)
 from raftbook.vocabulary.types import EventKind, Reason, Side, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine import Exchange
+    from raftbook.vocabulary.events import Event
     from raftbook.vocabulary.execution import Execution
     from raftbook.vocabulary.records import AssetRecord
 
@@ -37,8 +49,9 @@ if TYPE_CHECKING:
 class Movement(NamedTuple):
     """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
 
-    `cause` is `deposit`, `withdraw`, `transfer`, `trade`, `fee` or `settlement`. The first three have a `reference`,
-    the others a `symbol`. A trade and its fee have a `trade_id`.
+    `cause` is `deposit`, `withdraw`, `transfer`, `dividend`, `trade`, `fee` or `settlement`. The first four have a
+    `reference`, the others a `symbol`. A trade and its fee have a `trade_id`. The cause of a correction ends with
+    `_correction`. It has the fields of what it corrects, and an `explanation`.
     """
 
     log_index: int
@@ -51,6 +64,7 @@ class Movement(NamedTuple):
     reference: str | None = None
     trade_id: int | None = None
     symbol: str | None = None
+    explanation: str | None = None
 
 
 @dataclass
@@ -96,22 +110,33 @@ class Audit:
                 self.order_count += event.kind is EventKind.ORDER_ACCEPTED and not event.duplicate
                 if event.reason is Reason.INSUFFICIENT_FUNDS:
                     self.problems.append(f"order {event.order.order_id} ended because money was missing")
-            elif isinstance(event, Trade):
-                self._trade(event)
-            elif isinstance(event, TransferEvent) and not event.duplicate:
-                self._transfer(event)
-            elif isinstance(event, SettlementEvent):
-                self._contracts[event.symbol].price = event.price
-            elif isinstance(event, PositionEvent):
-                self._payout(event)
-            elif isinstance(event, AssetEvent):
-                self.flows.pop(event.asset.asset, None)  # With other decimals, its sums begin again.
+            else:
+                self._take(event)
         for account in accounts | dict.fromkeys(movement.account for movement in self._movements):
             self._compare(account)
         for symbol in dict.fromkeys(movement.symbol for movement in self._movements):
             if symbol is not None and symbol in self._contracts:
                 self._compare_collateral(symbol)
         return self._movements
+
+    def _take(self, event: Event) -> None:
+        if isinstance(event, Trade):
+            self._trade(event)
+        elif isinstance(event, TransferEvent) and not event.duplicate:
+            self._transfer(event)
+        elif isinstance(event, SettlementEvent):
+            self._contracts[event.symbol].price = event.price
+        elif isinstance(event, PositionEvent):
+            self._payout(event)
+        elif isinstance(event, FillCorrection) and self._exchange.instruments[event.symbol].is_contract:
+            sign = 1 if event.side is Side.BUY else -1
+            self._contracts[event.symbol].positions[event.account] -= sign * event.quantity.mantissa
+        elif isinstance(event, MovementEvent):
+            if event.symbol is not None and self._exchange.instruments[event.symbol].is_contract:
+                self._contracts[event.symbol].collateral -= event.amount.mantissa
+            self._move(event, change_by_movement(event))
+        elif isinstance(event, AssetEvent):
+            self.flows.pop(event.asset.asset, None)  # With other decimals, its sums begin again.
 
     def finish(self) -> None:
         """Compares all balances and positions, and adds them up. O(balances and positions)."""
@@ -146,8 +171,6 @@ class Audit:
             self._change_positions(trade)
         for change in changes:
             self._move(trade, change)
-            if change.cause == FEE and change.order_id is None:
-                self.flows[change.asset]["fees"] += change.amount.mantissa
 
     def _change_positions(self, trade: Trade) -> None:
         positions = self._contracts[trade.symbol].positions
@@ -184,13 +207,17 @@ class Audit:
             flow = "deposits" if event.op is TransferType.DEPOSIT else "withdrawals"
             self.flows[event.asset][flow] += event.amount.mantissa
 
-    def _move(self, event: Trade | TransferEvent | PositionEvent, change: Change) -> None:
+    def _move(self, event: Trade | TransferEvent | PositionEvent | MovementEvent, change: Change) -> None:
         account, asset, amount = change.account, change.asset, change.amount.mantissa
         balances = self._balances.setdefault(account, {})
         balances[asset] = balances.get(asset, 0) + amount
+        if is_collected(change):
+            self.flows[asset]["fees"] += amount
         place = (event.log_index, event.timestamp, account, asset, amount, balances[asset], change.cause)
         if isinstance(event, Trade):
             self._movements.append(Movement(*place, trade_id=event.trade_id, symbol=event.symbol))
+        elif isinstance(event, MovementEvent):
+            self._movements.append(Movement(*place, event.reference, event.trade_id, event.symbol, event.explanation))
         elif isinstance(event, PositionEvent):
             self._movements.append(Movement(*place, symbol=event.symbol))
         else:

@@ -263,6 +263,7 @@ class OrderByOrderBook(Struct, kw_only=True, forbid_unknown_fields=True):
 _TRADE: Final = """A trade. Feeds do not include accounts and client order ids.
 
 If the cluster requires API keys, you see the account and client order id of your own orders only.
+In lists of trades, one that the operator has taken back is `corrected`.
 """
 _PRIVATE: Final = (
     *("maker_client_order_id", "maker_account", "maker_fee", "maker_fee_asset", "maker_closed_quantity"),
@@ -283,6 +284,9 @@ def _event(kind: EventKind) -> Any:
         fields["status"] = (Literal["rejected"], False)
     elif kind is EventKind.TRADE:
         fields |= {name: (fields[name][0], True) for name in _PRIVATE}
+        fields["corrected"] = (Literal[True], True)
+    elif kind is EventKind.POSITION_SETTLED:
+        fields["corrected_price"] = (SignedDecimalText, True)
     name = kind.label.title().replace("_", "")
     doc = _TRADE if kind is EventKind.TRADE else event.__doc__
     return struct_of(name, fields, doc, tag_field="event", tag=kind.label)
@@ -336,6 +340,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     In a contract, `closed_quantity` is how much of the account's position the fill has closed.
+    It is `corrected` if the operator has taken the trade back.
     """
 
     trade_id: OrderId
@@ -354,6 +359,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     auction: Literal[True] | UnsetType = UNSET
     closes_order: Literal[True] | UnsetType = UNSET
     closed_quantity: DecimalText | UnsetType = UNSET
+    corrected: Literal[True] | UnsetType = UNSET
 
 
 class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -361,8 +367,11 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
     `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
-    `settlement` has the `symbol` of its contract. The other causes have a `reference`, and a `transfer` has the
-    `other_account`.
+    `settlement` has the `symbol` of its contract. A `deposit`, a `withdraw` and a `transfer` have a `reference`, and a
+    `transfer` has the `other_account`.
+
+    A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
+    `dividend_asset` on which it was paid. Both have an `adjustment_id`.
     """
 
     log_index: Index
@@ -371,12 +380,26 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
     asset: Asset_
     amount: SignedDecimalText
     balance: SignedDecimalText | None
-    cause: Literal["trade", "fee", "deposit", "withdraw", "transfer", "settlement"]
+    cause: Literal[
+        "trade",
+        "fee",
+        "deposit",
+        "withdraw",
+        "transfer",
+        "settlement",
+        "trade_correction",
+        "fee_correction",
+        "settlement_correction",
+        "dividend",
+    ]
     trade_id: OrderId | UnsetType = UNSET
     symbol: Symbol | UnsetType = UNSET
     order_id: OrderId | UnsetType = UNSET
     reference: Reference | UnsetType = UNSET
     other_account: Account_ | UnsetType = UNSET
+    adjustment_id: OrderId | UnsetType = UNSET
+    explanation: str | UnsetType = UNSET
+    dividend_asset: Asset_ | UnsetType = UNSET
 
 
 class Candle(Struct, kw_only=True, forbid_unknown_fields=True):

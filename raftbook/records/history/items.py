@@ -11,11 +11,14 @@ the number of their kind.
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | money came, left or moved |
 | `position_settled` | an account was paid for its position in a contract |
+| `money_moved` | a correction or a dividend gave an account money, or took it |
+| `fill_corrected` | one side of a trade was taken back |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
 | PreventedMatch | two orders of one account met; it stands before the end of either |
 
 The last two rows are the *changes*. They are kept from CHANGES_LEVEL on, so that all nodes have the same items.
+A node asks others only for entries that its state has passed. So it gets no item of a level that it does not know.
 """
 
 from __future__ import annotations
@@ -27,9 +30,17 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from raftbook.vocabulary.codes import POSITION_SETTLED, TRANSFERRED
+from raftbook.vocabulary.codes import FILL_CORRECTED, MONEY_MOVED, POSITION_SETTLED, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
-from raftbook.vocabulary.events import Event, OrderEvent, OrderState, PositionEvent, TransferEvent
+from raftbook.vocabulary.events import (
+    Event,
+    FillCorrection,
+    MovementEvent,
+    OrderEvent,
+    OrderState,
+    PositionEvent,
+    TransferEvent,
+)
 from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
@@ -39,7 +50,7 @@ CHANGES_LEVEL: Final = 4
 
 
 class Head(Struct, array_like=True, gc=False):
-    """How every item but a transfer and a payout begins. `number` is the third field, whatever it is."""
+    """How every item about an order or a trade begins. `number` is the third field, whatever it is."""
 
     kind: int
     symbol: str | None
@@ -119,6 +130,7 @@ class _PaymentHead(Struct, array_like=True, gc=False):
     timestamp: int
 
 
+_WITH_PAYMENT_HEAD: Final = (TRANSFERRED, POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
 MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
 """The first bytes of each item of the kind ACCEPTED."""
 
@@ -130,6 +142,8 @@ decode_end: Final = msgspec.msgpack.Decoder(End).decode
 decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
 decode_payout: Final = msgspec.msgpack.Decoder(PositionEvent).decode
+decode_movement: Final = msgspec.msgpack.Decoder(MovementEvent).decode
+decode_fill_correction: Final = msgspec.msgpack.Decoder(FillCorrection).decode
 decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
 decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode
 
@@ -140,7 +154,7 @@ class Place(NamedTuple):
 
 
 def place_of(item: bytes) -> Place:
-    head = _payment_head_of(item) if kind_of(item) in (TRANSFERRED, POSITION_SETTLED) else head_of(item)
+    head = _payment_head_of(item) if kind_of(item) in _WITH_PAYMENT_HEAD else head_of(item)
     return Place(head.log_index, head.timestamp)
 
 

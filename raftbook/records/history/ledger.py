@@ -22,20 +22,22 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from raftbook.records.history.conversion import large_blocks_with
-from raftbook.records.history.items import Place, decode_payout, decode_transfer, place_of
+from raftbook.records.history.items import Place, decode_movement, decode_payout, decode_transfer, place_of
 from raftbook.records.history.money.movements import (
     Change,
     buyers_fee_asset,
+    change_by_movement,
     changes_by_payout,
     changes_by_trade,
     changes_by_transfer,
 )
 from raftbook.records.history.money.sums import COLLECTED, Sums
-from raftbook.records.history.postings import PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
+from raftbook.records.history.postings import ADJUSTED, PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
 from raftbook.records.history.sections import Blocks, Wanted, add_stored_sums, blocks_with
 from raftbook.records.history.store import Reader, read_block, read_fresh
-from raftbook.vocabulary.codes import BUY, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
+from raftbook.vocabulary.codes import BUY, MONEY_MOVED, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
+from raftbook.vocabulary.events import MovementEvent
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
 
@@ -57,6 +59,7 @@ class Holdings(Struct, frozen=True, array_like=True):
 class Line(NamedTuple):
     """A trade and its fees have a `trade_id` and a `symbol`, a payout has a `symbol`, and a transfer a `reference`.
 
+    The line of an adjustment has its event as `movement`.
     `balance` is None if it is not known. The line is number `position` of the account's lines in `block`.
     """
 
@@ -68,6 +71,7 @@ class Line(NamedTuple):
     block: int
     position: int
     balance: Number | None = None
+    movement: MovementEvent | None = None
 
 
 def lines_in(
@@ -80,7 +84,7 @@ def lines_in(
     """The wanted lines of these items, in log order and without balances."""
     lines: list[Line] = []
     for item in items:
-        kind, trade_id, symbol, reference = kind_of(item), None, None, None
+        kind, trade_id, symbol, reference, moved = kind_of(item), None, None, None, None
         if kind == TRADE and (trade := decode_trade(item)).symbol in instruments:
             place, trade_id, symbol = Place(trade.log_index, trade.timestamp), trade.trade_id, trade.symbol
             changes = changes_by_trade(trade, instruments[trade.symbol], assets)
@@ -92,11 +96,15 @@ def lines_in(
             payout = decode_payout(item)
             place, symbol = Place(payout.log_index, payout.timestamp), payout.symbol
             changes = changes_by_payout(payout)
+        elif kind == MONEY_MOVED:
+            moved = decode_movement(item)
+            place, changes = Place(moved.log_index, moved.timestamp), [change_by_movement(moved)]
+            trade_id, symbol, reference = moved.trade_id, moved.symbol, moved.reference
         else:
             continue
         for change in changes:
             if is_wanted(change):
-                lines.append(Line(place, change, trade_id, symbol, reference, block, len(lines)))
+                lines.append(Line(place, change, trade_id, symbol, reference, block, len(lines), None, moved))
     return lines
 
 
@@ -112,7 +120,7 @@ class Ledger:
         traded = {name_key(one.symbol) for one in instruments if asset in (one.base_asset, one.quote_asset)}
         self._wanted = [
             Wanted((account,), None if asset is None else traded, (SETTLED, PAYOUTS)),
-            Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS,)),
+            Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS, ADJUSTED)),
         ]
         for side, symbols in (
             (BUY, [one.symbol for one in collected if asset in (None, buyers_fee_asset(one))]),
@@ -262,7 +270,7 @@ def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
         return None
     connection, sums = reader.connection, Sums()
     for rest in add_stored_sums(connection, sums, (COLLECTED,), Blocks(0, _FRESH)):
-        for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL)), rest):
+        for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL, ADJUSTED)), rest):
             add_money(sums, read_block(connection, number))
             yield
     add_money(sums, read_fresh(connection))

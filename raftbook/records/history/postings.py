@@ -8,6 +8,7 @@ a block, which is its position in its section (sections.py).
 | an account or ANYBODY | a hash of the symbol | TRADES, SETTLED, LISTS, PAYOUTS, or ended orders by status and side |
 | the same | a hash of the asset | TRANSFERS |
 | COLLECTED | a hash of the symbol | the side that paid or got a fee |
+| an account or COLLECTED | a hash of the asset | ADJUSTED |
 | `young_row` or `old_row` | the last bits of an order id | ORDER: fills, changes or the end of this order |
 
 An order is "young" in the section in which it was accepted, and "old" in all later sections.
@@ -23,13 +24,27 @@ from zlib import crc32
 
 from librt.strings import BytesWriter, read_i32_le, write_i32_le
 
-from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_payout, decode_transfer, head_of
-from raftbook.records.history.money.movements import changes_by_payout, changes_by_transfer
+from raftbook.records.history.items import (
+    ACCEPTED,
+    PREVENTED,
+    decode_match,
+    decode_movement,
+    decode_payout,
+    decode_transfer,
+    head_of,
+)
+from raftbook.records.history.money.movements import (
+    change_by_movement,
+    changes_by_payout,
+    changes_by_transfer,
+    is_collected,
+)
 from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.selection import Fields, order_id_in
 from raftbook.vocabulary.codes import (
     BUY,
     FILLED,
+    MONEY_MOVED,
     NONE,
     ORDER_ACCEPTED,
     ORDER_ACTIVATED,
@@ -66,6 +81,8 @@ TRANSFERS: Final = 2
 LISTS: Final = 3
 SETTLED: Final = 4
 """Trades that were backed by money. TRADES are the others. Ended orders have the classes from 5 to 12."""
+ADJUSTED: Final = 14
+"""Money that a correction or a dividend has moved."""
 PAYOUTS: Final = 15
 
 ANYBODY: Final = "*"
@@ -139,7 +156,7 @@ def orders_changed_by(item: bytes) -> list[int]:
 
 
 def add_money(sums: Sums, items: list[bytes]) -> None:
-    """Add the trades, transfers and payouts among these items."""
+    """Add the trades, transfers, payouts and adjustments among these items."""
     fields = Fields()
     for item in items:
         kind: i64 = kind_of(item)
@@ -151,6 +168,8 @@ def add_money(sums: Sums, items: list[bytes]) -> None:
             sums.add_changes(changes_by_transfer(decode_transfer(item)))
         elif kind == POSITION_SETTLED:
             sums.add_changes(changes_by_payout(decode_payout(item)))
+        elif kind == MONEY_MOVED:
+            sums.add_changes([change_by_movement(decode_movement(item))])
 
 
 def _add_trade(sums: Sums, trade: Fields) -> None:
@@ -247,7 +266,7 @@ class Postings:
             else:
                 if kind == ACCEPTED and first_order_id is None:
                     first_order_id = head_of(item).number
-                order_ids += orders_changed_by(item)
+                order_ids += self._note_other(item, place)
                 continue
             of_anybody.add(posting)
         self._young_from = min(self._young_from, first_order_id or MAX_INTEGER)
@@ -286,6 +305,17 @@ class Postings:
         for account in {transfer.account, transfer.to_account or transfer.account}:
             self._note(account, {posting})
         return posting
+
+    def _note_other(self, item: bytes, place: int) -> list[int]:
+        """An item that the row ANYBODY leaves out. Returns the ids of the orders that it has changed."""
+        if kind_of(item) == MONEY_MOVED:
+            change = change_by_movement(decode_movement(item))
+            self.sums.add_changes([change])
+            posting = self._bits_of(change.asset) | ADJUSTED << _PLACE_BITS | place
+            self._note(change.account, {posting})
+            if is_collected(change):
+                self._fees.add(posting)
+        return orders_changed_by(item)
 
     def _note_list(self, item: bytes, place: int) -> int:
         """Returns the posting."""

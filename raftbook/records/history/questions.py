@@ -219,7 +219,7 @@ class Stretch(Struct, frozen=True, array_like=True):
     is empty, and `resumes_at` is the next log index that the history has.
 
     `last` is the latest entry with items before the cursor. It has the time 0 at the start and after a gap. It is None
-    if the question's `last` does not match this history.
+    if the question's `last` does not match this history. `corrected_trades` are the ids of those that it takes back.
     """
 
     cursor: Cursor
@@ -228,6 +228,7 @@ class Stretch(Struct, frozen=True, array_like=True):
     lines: list[Line] = []
     timestamp: int | None = None
     resumes_at: int | None = None
+    corrected_trades: list[int] = []
 
 
 class Balances(Struct, frozen=True, array_like=True):

@@ -23,6 +23,8 @@ from raftbook.records.history.items import (
 )
 from raftbook.vocabulary.codes import (
     BUY,
+    FILL_CORRECTED,
+    MONEY_MOVED,
     NONE,
     ORDER_ACCEPTED,
     ORDER_ACTIVATED,
@@ -174,7 +176,7 @@ def items_of(
                 items.append(matches[order_id_in(item)])
             items.append(item)
         elif (
-            kind == POSITION_SETTLED
+            kind in (POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
             or (kind == TRANSFERRED and not _repeats_transfer(events, begin))
             or (has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED))
         ):

@@ -7,8 +7,9 @@ import pytest
 from raftbook.cluster.offline import Audit, Replay, StoredNode, audit_to_json, movement_to_json
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, SetCredit, Transfer, Withdraw
-from raftbook.vocabulary.types import Number, Side
+from raftbook.vocabulary.types import Cause, Number, Side
 from tests.cluster.offline.written_node import ACME, WrittenNode, order
+from tests.engine.determinism import logs, state_machine
 from tests.engine.script_commands import parse_command
 from tests.records.history.money_market import MoneyFlow
 
@@ -160,3 +161,24 @@ def test_sums_in_the_units_from_before_a_correction_are_left_out():
     audit.follow(exchange.apply(1, Entry(0, (Run("first", 1, used),))))
     audit.follow(exchange.apply(2, Entry(10**17, (Run("later", 1, (*forgetting, AddAsset("OLD", 2))),))))
     assert audit_to_json(audit, exchange)["assets"][0]["deposits"] == "0.00"
+
+
+def test_it_adds_up_after_corrections_and_dividends():
+    """The log is drawn from tests/engine/adjustment_flow.py. A new audit also begins in the middle of it."""
+    (log,) = (log for log in logs() if log.name.endswith("adjustments"))
+    machine = state_machine(log.closed_orders_kept)
+    audits, moved = [Audit(machine.exchange)], []
+    for index, raw in enumerate(log.raw_entries, 1):
+        executions = machine.apply(index, raw)
+        first, *_ = (audit.follow(executions) for audit in audits)
+        moved += first
+        if any(one.explanation for one in first):
+            audits[0].finish()
+        if index == len(log.raw_entries) // 2:
+            audits.append(Audit(machine.exchange))
+    for audit in audits:
+        audit.finish()
+        assert audit.problems == []
+    assert {one.cause for one in moved} > {cause.label for cause in Cause}
+    instruments = machine.exchange.instruments
+    assert {instruments[one.symbol].is_contract for one in moved if one.cause == "trade_correction"} == {True, False}

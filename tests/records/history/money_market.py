@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache
 from random import Random
 
+from raftbook.engine import CorrectSettlement, CorrectTrade, Number, PayDividend, with_trade
 from tests.engine.script_commands import parse_command
 from tests.records.history.played import Played
 
@@ -76,3 +77,29 @@ class MoneyFlow:
 @cache
 def money_market(seed: int = 1, entries: int = 160) -> Played:
     return Played(seed, entries, flow=MoneyFlow(seed))
+
+
+class _AdjustedFlow(MoneyFlow):
+    """After the settlement, every third command is an adjustment."""
+
+    played: Played
+
+    def __next__(self):
+        if self._count < _LATE_AFTER + len(_LATE_COMMANDS) or self._random.random() < 2 / 3:
+            return super().__next__()
+        choice, reference = self._random.choice, f"d{self._random.random()}"
+        trade = choice(self.played.trades)
+        taken_back = with_trade(
+            CorrectTrade(trade.trade_id, "typo"), trade, self.played.exchange.instruments[trade.symbol]
+        )
+        dividend = PayDividend("ACME", Number(3, 3), choice(("USD", "COIN")), choice(TRADERS), reference)
+        return choice((*[taken_back] * 4, dividend, CorrectSettlement("POWER", Number(choice((1, 2, 3)), 0), "typo")))
+
+
+@cache
+def adjusted_market(seed: int = 1) -> Played:
+    """As `money_market`, with corrections and dividends from about entry 100 on."""
+    flow = _AdjustedFlow(seed)
+    played = flow.played = Played(seed, 0, flow=flow)
+    played.play(160)
+    return played

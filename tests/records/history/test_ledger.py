@@ -19,9 +19,9 @@ from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, FeeAsset, Number, Side, TransferType, fine_units
+from raftbook.vocabulary.types import MAX_INTEGER, Cause, FeeAsset, Number, Side, TransferType, fine_units
 from tests.records.history.earlier_file import write_earlier_file
-from tests.records.history.money_market import ACCOUNTS, ASSETS, money_market
+from tests.records.history.money_market import ACCOUNTS, ASSETS, adjusted_market, money_market
 from tests.records.history.played import START_NS, Played
 from tests.records.history.test_index import pack, work_of
 from tests.support.direct_history import answered
@@ -107,10 +107,11 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
     ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
 )
 def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhere(tmp_path, seed, lives):
-    played, numbers = money_market(seed), Random(seed)
+    played, numbers = adjusted_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
-    assert any(line.change.cause == "settlement" for lines in true.values() for line in lines)
+    causes = {line.change.cause for lines in true.values() for line in lines}
+    assert causes > {"settlement", *(cause.label for cause in Cause)}
     assert any(trade.taker_closed_quantity or trade.maker_closed_quantity for trade in played.trades)
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers)) as store:
@@ -137,7 +138,7 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
     ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
 )
 def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_side_to_be_whole(tmp_path, seed, lives):
-    played, numbers = money_market(seed), Random(seed)
+    played, numbers = adjusted_market(seed), Random(seed)
     true, places = true_ledgers(played, tmp_path / "whole"), [*map(place_of, played.items())]
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers)) as store:
@@ -158,9 +159,10 @@ def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_
 
 
 def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):
-    played, numbers, outcomes = money_market(), Random(1), set()
+    played, numbers, outcomes = adjusted_market(), Random(1), set()
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
-    collected = [line for line in lines if line.change.cause == "fee" and line.change.order_id is None]
+    collected = [line for line in lines if line.change.cause.startswith("fee") and line.change.order_id is None]
+    assert any(line.change.cause == "fee_correction" for line in collected)
     for life in range(12):
         with closing(live(tmp_path / str(life), played, numbers, () if life % 3 else ("gap",))) as store:
             store.add(played.index, played.items(after=store.index))

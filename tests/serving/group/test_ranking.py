@@ -11,6 +11,7 @@ from raftbook.serving.group.ranking import Valuation
 from tests.engine.scripting import Session
 from tests.support.keyed_venue import ADMIN, READER, assert_refused, config_with_keys, venue_of
 from tests.support.memory_node import make_config
+from tests.support.money import take_back
 
 MARKET = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
 
@@ -97,3 +98,35 @@ async def test_only_an_admin_reads_a_ranking_that_is_off():
         assert (await admin.get("/v1/ranking?asset=USD")).json()["accounts"] == []
         assert_refused(await admin.get("/v1/ranking?asset=EUR"), 404, "unknown_asset")
         assert_refused(await admin.get("/v1/ranking"), 400, "malformed")
+
+
+async def test_adjustments_are_profit_or_loss_and_a_corrected_trade_sets_no_price():
+    venue = await venue_of(config_with_keys())
+
+    async def after(*commands):
+        for one in commands:
+            await venue.submit(command_from_fields(one["op"], one))
+        async with venue.unchecked_client(ADMIN) as client:
+            found = (await client.get("/v1/ranking")).json()
+        return [(one["account"], one["value"], one["profit"]) for one in found["accounts"]]
+
+    assert await after(
+        {"op": "add_asset", "asset": "USD", "decimals": 2},
+        {"op": "add_asset", "asset": "COIN", "decimals": 0},
+        {**MARKET, "symbol": "COIN", "base_asset": "COIN"},
+        {**MARKET, "symbol": "RAIN", "floor_price": "0", "cap_price": "1"},
+        money("deposit", "ann", "1000", "USD"),
+        money("deposit", "ben", "10", "COIN"),
+        *trade("COIN", "ann", "ben", "1", "10"),
+        *trade("COIN", "ann", "ben", "4", "100"),
+        *trade("RAIN", "ann", "ben", "10", "0.5"),
+        {"op": "set_status", "symbol": "RAIN", "status": "halted"},
+        {"op": "settle", "symbol": "RAIN", "price": "1"},
+    ) == [("ann", "1095.00", "95.00"), ("ben", "905.00", "-95.00")]
+    take_back(venue.service, 2)
+    assert await after() == [("ann", "1005.00", "5.00"), ("ben", "95.00", "-5.00")]
+    dividend = {"asset": "COIN", "amount": "1", "paid_asset": "USD", "from_account": "ann", "reference": "q1"}
+    assert await after(
+        {"op": "correct_settlement", "symbol": "RAIN", "price": "0", "explanation": "it was dry"},
+        {"op": "pay_dividend", **dividend},
+    ) == [("ben", "114.00", "14.00"), ("ann", "986.00", "-14.00")]

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from raftbook.engine import CorrectSettlement, Number, PayDividend
 from raftbook.errors import InvalidNoteError, NoQuorumError
 from raftbook.notary.notes import Signer
 from raftbook.notary.receipts import check_receipt
@@ -14,6 +15,7 @@ from raftbook.serving.server.formats.slices import SMALL_READING
 from tests.serving.instance.conftest import Venue, refusal
 from tests.support.contracts import CONTRACTS, trade
 from tests.support.keyed_venue import ADMIN
+from tests.support.money import take_back
 
 MONEY = (
     "asset USD decimals=4",
@@ -38,15 +40,57 @@ def body(receipt):
 
 async def test_a_fill_receipt_has_the_fields_of_the_fill(venue, client):
     venue.enter(*TRADE)
-    receipt, exchange = await client.fill_receipt(1), venue.leader.state.exchange
+    exchange = venue.leader.state.exchange
     text = (
         f"raftbook-receipt-v1\ncluster {venue.leader.cluster_id}\ntrade_id 1\nlog_index {exchange.log_index}\n"
         f"timestamp {exchange.time}\nsymbol COINUSD\naccount alice\norder_id 2\nclient_order_id a1\nside buy\n"
         "price 10.00\nquantity 2\nliquidity taker\nfee 0.0200\nfee_asset USD\ncloses_order true\n"
     )
+    receipt = await client.fill_receipt(1)
     assert check_receipt(receipt, await client.voters()) == (text, ("n1", "n2", "n3"))
     (fill,) = await client.fills(account="alice")
     assert [line.split()[0] for line in body(receipt)] == list(fill)
+
+
+async def test_a_new_receipt_of_a_corrected_fill_says_so_and_the_old_one_stays_valid(venue, client):
+    venue.enter(*TRADE)
+    before, voters = await client.fill_receipt(1), await client.voters()
+    take_back(venue.leader, 1)
+    after = check_receipt(await client.fill_receipt(1), voters)
+    assert after.text == check_receipt(before, voters).text + "corrected true\n"
+    assert body(await client.balance_receipt())[2:] == ["balance USD 1000.0000"]
+
+
+async def test_a_voter_that_lags_does_not_sign_a_corrected_fill_as_standing(venue, client, monkeypatch):
+    venue.enter(*TRADE)
+    url, lagging = list(venue.nodes.items())[1]
+    with monkeypatch.context() as patched:
+        patched.setattr(lagging, "on_message", lambda *_: None)
+        take_back(venue.leader, 1)
+    assert lagging.state.exchange.adjustments.records == []
+    answer = await client.at(url).get("/v1/receipts/fill", {"trade_id": "1"})
+    assert body(answer.document)[-1] == "corrected true"
+
+
+async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
+    instance = await venue.instance()
+    contract = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
+    venue.enter(contract, *TRADE, "bob sell 1 RAIN @ 4 id=b2", "alice buy 1 RAIN @ 4 id=a2", "status RAIN halted")
+    venue.enter("settle RAIN 9")
+    await asyncio.sleep(1)
+    books = instance.auditor.follower.books
+    venue.leader.execute(CorrectSettlement("RAIN", Number(0, 0), "it was dry"))
+    venue.enter("bob deposits 100 USD ref=c")
+    venue.leader.execute(PayDividend("COIN", Number(1, 0), "USD", "bob", "q1"))
+    take_back(venue.leader, 1)
+    await asyncio.sleep(8)
+    status = await instance.status()
+    assert (status["status"], status["unchecked"], status["found_fills"]) == ("confirmed", [], 2)
+    assert instance.auditor.follower.books is books
+    assert (
+        books.mirror.exchange.books["RAIN"].settlement_price,
+        len(venue.leader.state.exchange.adjustments.records),
+    ) == (0, 3)
 
 
 async def test_a_trade_with_oneself_has_both_fills(venue, client):

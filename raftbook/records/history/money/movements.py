@@ -1,4 +1,4 @@
-"""What a trade, a transfer or a payout moves. It follows from the event, without the engine's settlement. Pure.
+"""What a trade, a transfer, a payout or an adjustment moves. It follows from the event, without the engine. Pure.
 
 The assets and the fee account of an instrument never change, nor do the decimals of its assets. So today's instruments
 and assets explain every earlier trade.
@@ -9,20 +9,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftbook.vocabulary.events import PositionEvent, Trade, TransferEvent
+from raftbook.vocabulary.events import MovementEvent, PositionEvent, Trade, TransferEvent
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import POWERS_OF_TEN, FeeAsset, Number, Side, TransferType
+from raftbook.vocabulary.types import POWERS_OF_TEN, Cause, FeeAsset, Number, Side, TransferType
 
 TRADE: Final = "trade"
 FEE: Final = "fee"
 SETTLEMENT: Final = "settlement"
+_OF_FEES: Final = (FEE, Cause.FEE_CORRECTION.label)
 
 
 class Change(NamedTuple):
     """An account got `amount` of an asset, or paid it if that is negative. It has the decimals that the asset had then.
 
-    `cause` is TRADE, FEE, SETTLEMENT or the `op` of a transfer. `order_id` is the account's own order, so a fee that it
-    collects has none. `other_account` is the other side of a `transfer`.
+    `cause` is TRADE, FEE, SETTLEMENT, the `op` of a transfer or the Cause of an adjustment. `order_id` is the account's
+    own order, so a fee that it collects has none. `other_account` is the other side of a `transfer`.
     """
 
     account: str
@@ -31,6 +32,11 @@ class Change(NamedTuple):
     cause: str
     order_id: int | None = None
     other_account: str | None = None
+
+
+def is_collected(change: Change) -> bool:
+    """Whether a fee account got a fee, or paid one back."""
+    return change.cause in _OF_FEES and change.order_id is None
 
 
 def buyers_fee_asset(instrument: Instrument) -> str | None:
@@ -97,6 +103,10 @@ def amount_of(notional: int, instrument: Instrument, quote: AssetRecord) -> int:
 def changes_by_payout(event: PositionEvent) -> list[Change]:
     """An amount of zero is left out."""
     return [Change(event.account, event.asset, event.amount, SETTLEMENT)] if event.amount.mantissa else []
+
+
+def change_by_movement(event: MovementEvent) -> Change:
+    return Change(event.account, event.asset, event.amount, event.cause.label, event.order_id)
 
 
 def changes_by_transfer(event: TransferEvent) -> list[Change]:

@@ -1,4 +1,4 @@
-"""What many trades, transfers and payouts have moved together, by account. Pure.
+"""What many trades, transfers, payouts and adjustments have moved together, by account. Pure.
 
 A trade does not name its assets or its fee account, and the history has no instruments. So trades are added up by
 symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row* of an account has:
@@ -7,10 +7,10 @@ symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row
 |---|---|
 | a symbol | quantity, notional, fees of buyers, fees of sellers |
 | a contract | the same, and how many widths: one for each unit that it closed, less one for each that it sold |
-| `=` and an asset | the amount of its transfers and payouts, in fine units |
+| `=` and an asset | the amount of its transfers, payouts and adjustments, in fine units |
 
-The row COLLECTED has the fees of each symbol, as its fee account got them. Amounts are in fine units, since an asset
-can get other decimals.
+The row COLLECTED has the fees of each symbol, as its fee account got them. Under `=` and an asset, it has what
+corrections took back of them. Amounts are in fine units, since an asset can get other decimals.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from raftbook.records.history.money.movements import Change, buyers_fee_asset
+from raftbook.records.history.money.movements import Change, buyers_fee_asset, is_collected
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.types import fine_units
 
@@ -58,10 +58,11 @@ class Sums:
         collected[of_side] += fee
 
     def add_changes(self, changes: list[Change]) -> None:
-        """Those of a transfer or a payout."""
+        """Those of a transfer, a payout or an adjustment."""
         for change in changes:
-            entry = self._entry(change.account, _OF_ASSET + change.asset, 1)
-            entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
+            for name in [change.account, COLLECTED] if is_collected(change) else [change.account]:
+                entry = self._entry(name, _OF_ASSET + change.asset, 1)
+                entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
 
     def add_row(self, account: str, row: bytes) -> None:
         """`row` is from `row_of`."""
@@ -90,7 +91,7 @@ class Sums:
         for name in (account, COLLECTED):
             for key, values in self.rows.get(name, {}).items():
                 instrument = instruments.get(key)
-                if key.startswith(_OF_ASSET):
+                if key.startswith(_OF_ASSET) and name == account:
                     got[key[1:]] += values[0]
                 elif instrument is not None and account in (name, instrument.fee_account):
                     for asset, amount in _amounts(values, instrument, assets):
@@ -100,9 +101,12 @@ class Sums:
     def fees(self, instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]) -> Counter[str]:
         """What all fee accounts collected, less what they paid back, in fine units by asset."""
         got: Counter[str] = Counter()
-        for symbol, values in self.rows.get(COLLECTED, {}).items():
-            for asset, amount in _amounts(values, instruments[symbol], assets):
-                got[asset] += amount
+        for key, values in self.rows.get(COLLECTED, {}).items():
+            if key.startswith(_OF_ASSET):
+                got[key[1:]] += values[0]
+            else:
+                for asset, amount in _amounts(values, instruments[key], assets):
+                    got[asset] += amount
         return got
 
 

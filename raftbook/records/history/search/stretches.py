@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.records.history.items import Place, place_of
+from raftbook.records.history.items import Place, decode_fill_correction, place_of
 from raftbook.records.history.ledger import lines_in
 from raftbook.records.history.questions import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.blocks import Steps
@@ -12,8 +12,8 @@ from raftbook.records.history.search.copies import first_place_after, page_of_it
 from raftbook.records.history.search.filters import FILTERS
 from raftbook.records.history.search.orders import with_acceptances
 from raftbook.records.history.store import Reader
-from raftbook.vocabulary.codes import TRADE
-from raftbook.vocabulary.event_bytes import kind_of
+from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
+from raftbook.vocabulary.event_bytes import kind_of, of_kind
 
 _KINDS: Final = ("trades", "fills", "orders", "transfers", "settlements")
 _ENDS_OF_A_TRADE: Final = 2
@@ -51,7 +51,9 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
         return Stretch(max(cursor, question.cursor), question.last)
     last = place_of(items[-1])
     until = None if cursor[0] > question.up_to else last.timestamp
-    return Stretch(cursor, first_place_after(reader, last.log_index - 1), found, lines, until)
+    fills = map(decode_fill_correction, of_kind(items, FILL_CORRECTED))
+    corrected = sorted({fill.trade_id for fill in fills if accounts is None or fill.account in accounts})
+    return Stretch(cursor, first_place_after(reader, last.log_index - 1), found, lines, until, None, corrected)
 
 
 def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:

@@ -200,6 +200,9 @@ class HistoryRows(Struct, kw_only=True, forbid_unknown_fields=True):
     `accounts` are those of the key, unless it is for all. If the node has more, `timestamp` is the time of the last
     row. If the node lacks the stretch, it is empty, and `resumes_at` is the next log index that the node has.
     Its `cursor` then leads past the gap.
+
+    `corrected_trades` has the ids of the trades that the stretch takes back. `corrected_prices` has the present result
+    of each contract whose settlement it corrects. Without a cursor and at a gap, both have all corrections so far.
     """
 
     cursor: str
@@ -212,6 +215,8 @@ class HistoryRows(Struct, kw_only=True, forbid_unknown_fields=True):
     transfers: list[TransferDone]
     settlements: list[PositionSettled]
     ledger: list[LedgerLine]
+    corrected_trades: list[int] | UnsetType = UNSET
+    corrected_prices: dict[str, str] | UnsetType = UNSET
 
 
 class History(Struct, kw_only=True, forbid_unknown_fields=True):

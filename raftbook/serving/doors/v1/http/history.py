@@ -16,10 +16,11 @@ from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.accounts import balances_of
+from raftbook.queries.markets import all_corrected, is_corrected, result_of
 from raftbook.queries.venue import assets_of, instruments_of, progress_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import Place, ended_order_of
+from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.records.history.money.movements import fee_of
 from raftbook.records.history.questions import (
@@ -58,7 +59,8 @@ from raftbook.serving.doors.v1.reading.query import (
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
-from raftbook.vocabulary.types import MAX_INTEGER, Side
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import MAX_INTEGER, Cause, Side
 
 CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
@@ -160,11 +162,35 @@ def _ledger_line(line: Line) -> Json:
         "reference": line.reference,
         "other_account": change.other_account,
     }
+    if line.movement is not None:
+        names |= {name: getattr(line.movement, name) for name in ("adjustment_id", "explanation", "dividend_asset")}
     return json | {name: value for name, value in names.items() if value is not None}
 
 
 def _event_document(answer: FoundItem) -> Raw:
     return Raw(event_text(answer.item, {}))
+
+
+def _result_text(reads: Reads, symbol: str) -> str | None:
+    price = result_of(reads.state, symbol)
+    return None if price is None else price_text(price, instruments_of(reads.state)[symbol])
+
+
+def _settlement_document(answer: FoundItem, reads: Reads) -> Raw:
+    payout, text = decode_payout(answer.item), event_text(answer.item, {})
+    result = _result_text(reads, payout.symbol)
+    if result is None or result == number_text(payout.price) or not payout.quantity.mantissa:
+        return Raw(text)
+    return Raw(b'%s,"corrected_price":"%s"}' % (text[:-1], result.encode()))
+
+
+def _corrections_of(stretch: Stretch, reads: Reads, *, wants_all: bool) -> Json:
+    """What a copy must mark in its earlier rows."""
+    moved = (line.movement for line in stretch.lines if line.movement is not None)
+    symbols = [one.symbol or "" for one in moved if one.cause is Cause.SETTLEMENT_CORRECTION]
+    trades, symbols = all_corrected(reads.state) if wants_all else (stretch.corrected_trades, symbols)
+    prices = {symbol: text for symbol in dict.fromkeys(symbols) if (text := _result_text(reads, symbol)) is not None}
+    return {name: found for name, found in (("corrected_trades", trades), ("corrected_prices", prices)) if found}
 
 
 class HistoryHandlers(Handlers):
@@ -221,16 +247,19 @@ class HistoryHandlers(Handlers):
         """What accounts got for their positions when contracts were settled, and their final profit.
 
         Without `account`, the answer has the settlements of all accounts that the caller's key is for.
+        If a position has got another result since, that is its `corrected_price`. The ledger has the difference.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(self._desk, query, "settlements", _event_document, accounts=accounts)
+        write = partial(_settlement_document, reads=self._reads)
+        return await answer_from_history(self._desk, query, "settlements", write, accounts=accounts)
 
     @read_endpoint(
         "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
     )
     async def list_ledger(self, request: Request, query: Query) -> HttpAnswer:
-        """Every movement of one account's money, with the balance after it: trades, fees, transfers, settlements.
+        """Every movement of one account's money, with the balance after it.
 
+        The causes are trades, fees, transfers, settlements, corrections and dividends.
         The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
@@ -276,7 +305,7 @@ class HistoryHandlers(Handlers):
             "fills": partial(fill_document, reads=reads),
             "orders": partial(ended_order_document, reads=reads),
             "transfers": _event_document,
-            "settlements": _event_document,
+            "settlements": partial(_settlement_document, reads=reads),
         }
         given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}
         document: Json = {
@@ -284,6 +313,7 @@ class HistoryHandlers(Handlers):
             **{name: value for name, value in given.items() if value is not None},
             **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
             "ledger": Items(stretch.lines, _ledger_line),
+            **_corrections_of(stretch, reads, wants_all=query["cursor"] is None or stretch.resumes_at is not None),
         }
         return HttpAnswer(document, log_index)
 
@@ -344,6 +374,8 @@ def fill_document(answer: FoundItem, reads: Reads) -> Json:
         json["closes_order"] = True
     if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
         json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
+    if is_corrected(reads.state, trade.trade_id):
+        json["corrected"] = True
     return json
 
 
@@ -356,8 +388,11 @@ def ended_order_document(answer: FoundItem, reads: Reads) -> Raw:
 
 
 def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
-    instruments = instruments_of(reads.state)
-    if caller.sees_all:
-        return Raw(event_text(item, instruments))
-    trade = decode_trade(item)
-    return trade_to_json(without_others(trade, caller.is_for), instruments[trade.symbol])
+    if caller.sees_all and not is_corrected(reads.state, trade_id_of(item)):
+        return Raw(event_text(item, instruments_of(reads.state)))
+    return listed_trade(decode_trade(item), reads, caller)
+
+
+def listed_trade(trade: Trade, reads: Reads, caller: Caller) -> Json:
+    json = trade_to_json(without_others(trade, caller.is_for), instruments_of(reads.state)[trade.symbol])
+    return json | {"corrected": True} if is_corrected(reads.state, trade.trade_id) else json

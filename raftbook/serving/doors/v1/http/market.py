@@ -8,7 +8,7 @@ from typing import Final
 from starlette.requests import Request
 
 from raftbook.errors import NotReadyError
-from raftbook.formats.json import Json, book_to_json, decimal_text, trade_to_json
+from raftbook.formats.json import Json, book_to_json, decimal_text
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.market import candle_to_json, candles_to_json, level3_order_to_json
 from raftbook.formats.json.numbers import price_text
@@ -28,14 +28,13 @@ from raftbook.queries.markets import (
 )
 from raftbook.queries.venue import instruments_of, progress_of
 from raftbook.records.feed import Feed
-from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import Need, Tickers
 from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, Reading, read_endpoint
-from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, trade_document
+from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, listed_trade, trade_document
 from raftbook.serving.doors.v1.reading.query import (
     SYMBOL,
     TRUE,
@@ -118,16 +117,14 @@ class MarketHandlers(Handlers):
         caller = caller_of(request.scope)
         log_index = await settle_read(self._desk, query)
         state = self._reads.state
-        instrument, (kept, is_all) = instruments_of(state)[symbol], kept_trades(state, symbol)
+        kept, is_all = kept_trades(state, symbol)
         if first is not None and not is_all and trade_id_of(kept[0]) > first:
             question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
             page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
             older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
             return HttpAnswer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
         trades = recent_trades(state, symbol, first, query["limit"])
-        return HttpAnswer(
-            Items(trades, lambda trade: trade_to_json(without_others(trade, caller.is_for), instrument)), log_index
-        )
+        return HttpAnswer(Items(trades, lambda trade: listed_trade(trade, self._reads, caller)), log_index)
 
     @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL,), tag=_TAG)
     async def list_instruments(self, _: Request, query: Query) -> HttpAnswer:

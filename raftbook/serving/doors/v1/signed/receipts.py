@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.errors import NotHeldError, NotReadyError, ProblemError
+from raftbook.errors import NotHeldError, NotReadyError, ProblemError, RaftbookError
 from raftbook.formats.json.numbers import number_text
 from raftbook.notary.receipts import balance_text, fill_text
-from raftbook.queries.venue import progress_of
+from raftbook.queries.markets import is_corrected
+from raftbook.queries.venue import feature_level_of, progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
 from raftbook.records.history.questions import Balances, Find, FindBalances, FindExtent, Page
@@ -21,11 +23,13 @@ from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document, ho
 from raftbook.serving.doors.v1.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.serving.server.formats.problems import malformed
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL
 
 AHEAD_NS: Final = 1_000_000_000
 """A time that is further ahead of log time is refused. A node waits for a nearer one."""
 _ATTEMPTS: Final = 5
 _PAUSE_S: Final = 0.05
+_LEADER_S: Final = 1.0
 
 _TRADE_ID: Final = integer_parameter("trade_id", "The trade.", minimum=1)._replace(required=True)
 _BEFORE: Final = time_parameter("before", "Count what happened before this time. Default: now.", default=0)
@@ -45,8 +49,13 @@ class ReceiptHandlers(SigningHandlers):
         """The receipt of an account's fill, signed by this node. It counts with the signatures of a majority."""
         account, trade_id, wait_s = _account_of(request, query), query["trade_id"], query["wait_s"]
         voters = await self.settle(query)
-        if trade_id > progress_of(self._reads.state).last_trade_id:
+        state = self._reads.state
+        if trade_id > progress_of(state).last_trade_id:
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+        elif feature_level_of(state) >= ADJUSTMENTS_LEVEL and not is_corrected(state, trade_id):
+            # The trade may just have been taken back. Without a leader, a voter signs what it knows.
+            with suppress(RaftbookError):
+                await self._desk.catch_up(None, is_linearizable=True, wait_s=min(wait_s, _LEADER_S))
         # Asked first: a gap that is filled between the two questions must still count.
         extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
         question = Find("fills", 2, accounts=(account,), from_trade_id=trade_id)
