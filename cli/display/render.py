@@ -264,7 +264,7 @@ def feed_line(message: Json) -> str:
     ]
     trades = [message] if message.get("trade_id") is not None else message.get("trades", ())
     parts += [f"trade {trade['quantity']} @ {trade['price']} ({trade['taker_side']})" for trade in trades]
-    parts += [event_line(event) for event in message.get("events", ())]
+    parts += [event_line(event) for name in ("events", "adjustments") for event in message.get(name, ())]
     parts += [f"{one['balance']} {one['asset']}, {one['free']} free" for one in message.get("balances", ())]
     parts += [f"{one['quantity']} {one['symbol']}, profit {one['profit']}" for one in message.get("positions", ())]
     if message.get("status") is not None:

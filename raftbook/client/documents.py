@@ -62,6 +62,8 @@ class FeedMessage(TypedDict, total=False):
     # OrderChange in l3 updates, Order in the snapshot of own orders.
     orders: list[OrderChange] | list[Order]
     events: list[Event]
+    # Of own orders: `fill_corrected` and `money_moved`.
+    adjustments: list[Event]
     balances: list[Balance]
     positions: list[Position]
     # Of a trade.
@@ -754,11 +756,15 @@ class AccountValue(TypedDict):
 
 
 class Need(TypedDict):
-    """Something that an instrument waits for an operator to do. `detail` says what to do."""
+    """Something that an instrument waits for an operator to do. `detail` says what to do.
+
+    An answer has its `question`. If several answers are halted, or wait for their result, the first stands for all.
+    """
 
     symbol: str
     reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
     detail: str
+    question: NotRequired[str]
 
 
 class OperatorNeed(TypedDict):
@@ -794,6 +800,7 @@ class OperatorNeed(TypedDict):
     ]
     detail: str
     symbol: NotRequired[str]
+    question: NotRequired[str]
     node: NotRequired[str]
     shard: NotRequired[str]
 

@@ -6,7 +6,7 @@ older release, which has no GET /v1/needs.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
@@ -73,9 +73,26 @@ def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
             "the offsets of its time zone run out within a year; enter its schedule again",
         ),
     }
+    question = instrument.get("question", "")
     for reason, (applies, detail) in needs.items():
-        if applies:
+        if applies and not question:
             yield {"symbol": symbol, "reason": reason, "detail": detail}
+        elif applies:
+            settle = f"run `raftbook question settle {question} --winner ANSWER`"
+            of_question = {
+                "halted": f"answers of {question} are halted; resume them, or {settle}",
+                "not_settled": f"answers of {question} have ended; {settle}",
+            }
+            yield {"symbol": symbol, "question": question, "reason": reason, "detail": of_question.get(reason, detail)}
+
+
+def once_for_a_question(needs: Iterable[dict[str, str]]) -> list[dict[str, str]]:
+    """Of the answers of a question that are halted or wait for their result, the first stands for all."""
+    kept: dict[object, dict[str, str]] = {}
+    for place, one in enumerate(needs):
+        is_shared = "question" in one and one["reason"] in ("halted", "not_settled")
+        kept.setdefault((one["question"], one["reason"]) if is_shared else place, one)
+    return list(kept.values())
 
 
 class Condition(NamedTuple):

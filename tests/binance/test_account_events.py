@@ -192,6 +192,14 @@ async def test_all_balances_that_an_entry_changed_are_told(listener, bob, node):
     assert fees == [{"a": "USD", "f": "1.35", "l": "0.00"}]
 
 
+async def test_a_dividend_is_told_as_a_change_of_the_balance(listener, node):
+    dividend = {"asset": "USD", "amount": "0.01", "paid_asset": "COIN", "from_account": "bob", "reference": "q1"}
+    assert (await node.post("/v1/dividends", json=dividend)).status_code == 200
+    paid, balances = await listener.events(2)
+    assert (paid["e"], paid["a"], paid["d"]) == ("balanceUpdate", "COIN", "10")
+    assert balances["B"] == [{"a": "COIN", "f": "10", "l": "0"}]
+
+
 async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, service):
     resting = await alice.place("BUY", 1, "5.00")
     async with open_ws(url, service, "alice") as client:

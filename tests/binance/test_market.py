@@ -101,6 +101,7 @@ async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(no
     limited |= {"max_quantity": "100", "min_notional": "10", "max_notional": "5000", "price_band": "5"}
     limited |= {
         "max_open_orders": 7,
+        "max_position": "90",
         "base_asset": "COIN",
         "quote_asset": "USD",
         "self_trade_prevention": "cancel_both",
@@ -137,6 +138,7 @@ async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(no
             "avgPriceMins": 0,
         },
         {"filterType": "MAX_NUM_ORDERS", "maxNumOrders": 7},
+        {"filterType": "MAX_POSITION", "maxPosition": "90"},
         TRAILING_DELTA,
     ]
 

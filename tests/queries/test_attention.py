@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.queries.attention import needs_of
+from raftbook.queries.attention import needs_of, once_for_a_question
 
 VOLATILE = {"status": "auction", "volatility_auction_since": 1}
 
@@ -29,3 +29,12 @@ def closed(offsets, last_s, **more):
 )
 def test_the_reasons(instrument, reasons):
     assert [need["reason"] for need in needs_of({"symbol": "ACME", **instrument}, 0)] == reasons
+
+
+def test_a_question_is_named_once():
+    ended = {"status": "ended", "cap_price": "1"}
+    answers = [{"symbol": f"{name}-{answer}", "question": name, **ended} for name in ("P", "Q") for answer in "AB"]
+    listings = [*answers, {"symbol": "R", **ended}, {"symbol": "S", **ended}]
+    needs = once_for_a_question(need for listing in listings for need in needs_of(listing, 0))
+    assert [need["symbol"] for need in needs] == ["P-A", "Q-A", "R", "S"]
+    assert "`raftbook question settle Q --winner ANSWER`" in needs[1]["detail"]

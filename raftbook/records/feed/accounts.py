@@ -59,7 +59,9 @@ _PUBLIC: Final = (
 _OfOneAccount = (
     MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent | FillCorrection | MovementEvent
 )
-_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled, FillCorrection)
+OF_ADJUSTMENTS: Final = (FillCorrection, MovementEvent)
+"""What a correction or a dividend tells an account."""
+_ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled, *OF_ADJUSTMENTS)
 
 
 def accounts_of(event: Event) -> tuple[str, ...]:
@@ -99,7 +101,7 @@ def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
 
 
 def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
-    """The events about orders, in their order, under each account that they concern. O(events)."""
+    """The events of orders and adjustments, in their order, under each account that they concern. O(events)."""
     found: dict[str, list[Event]] = defaultdict(list)
     for event in filter(_is_about_orders, events):
         for account in accounts_of(event):
@@ -133,7 +135,9 @@ def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instr
 
 
 def concerns_symbol(event: Event, symbol: str) -> bool:
-    """An event without a symbol concerns every symbol: a cancel of everything, or a refused command that named none."""
+    """An event without a symbol concerns every symbol, such as a cancel of everything. A dividend concerns none."""
+    if isinstance(event, MovementEvent):
+        return event.symbol == symbol
     return getattr(event, "symbol", None) in (symbol, None)
 
 

@@ -31,7 +31,7 @@ from raftbook.formats.json.market import (
     trade_update_to_json,
     trades_snapshot_to_json,
 )
-from raftbook.records.feed.accounts import account_event_to_json, concerns_symbol
+from raftbook.records.feed.accounts import OF_ADJUSTMENTS, account_event_to_json, concerns_symbol
 from raftbook.records.feed.feed import Feed, FeedEntry
 from raftbook.records.feed.merging import merged
 from raftbook.records.feed.symbol_feed import FeedUpdate
@@ -189,8 +189,12 @@ class AccountOrders(NamedTuple):
                 events = [event for event in events if concerns_symbol(event, self.symbol)]
             if events:
                 place: Message = {"type": "update", "sequence": entry.index, "timestamp": entry.timestamp}
-                shown = [account_event_to_json(event, self.account, instruments) for event in events]
-                messages.append({**self.names(), **place, "events": shown})
+                # Adjustments stand apart, since earlier instances take each of `events` with a trade id for a fill.
+                shown: dict[str, list[Json]] = {"events": []}
+                for event in events:
+                    name = "adjustments" if isinstance(event, OF_ADJUSTMENTS) else "events"
+                    shown.setdefault(name, []).append(account_event_to_json(event, self.account, instruments))
+                messages.append({**self.names(), **place, **shown})
         return messages
 
 

@@ -20,7 +20,7 @@ from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed
 from raftbook.records.feed.tapes import Tapes
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
-from raftbook.vocabulary.events import Event, PositionEvent, Trade
+from raftbook.vocabulary.events import Event, FillCorrection, PositionEvent, Trade
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import Instrument
 
@@ -96,7 +96,9 @@ class FeedEntry:
             contract = exchange.books[touched.symbol].listing.contract
             if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
                 return True
-        return account in self.paid
+        books, own = exchange.books, self.by_account.get(account, ())
+        corrected = (books[event.symbol] for event in own if isinstance(event, FillCorrection))
+        return account in self.paid or any(book.listing.contract is not None for book in corrected)
 
 
 class Feed:

@@ -25,7 +25,7 @@ def update_of(touched: Touched, before: Touched | None, log_index: int, timestam
         # An instrument that is set again is another object. It is told with its status, even if nothing differs.
         has_instrument = touched.instrument is not before.instrument
         has_status, indication = has_instrument or touched.phase != before.phase, before.indication
-    was_settled = before is not None and before.settlement_price is not None
+    has_same_result = before is not None and before.settlement_price == touched.settlement_price
     return MarketUpdate(
         touched.symbol,
         touched.first_sequence,
@@ -38,7 +38,7 @@ def update_of(touched: Touched, before: Touched | None, log_index: int, timestam
         instrument=touched.instrument if has_instrument else None,
         status=TradingStatus(touched.phase) if has_status else None,
         indication=None if touched.indication == indication else touched.indication,
-        settlement_price=None if was_settled else touched.settlement_price,
+        settlement_price=None if has_same_result else touched.settlement_price,
     )
 
 

@@ -48,9 +48,10 @@ def test_a_public_event_names_no_trader(events):
             }, shown
 
 
-def test_only_the_events_of_keys_and_the_refusals_of_sessions_are_neither_public_nor_of_an_account(events):
+def test_only_keys_adjustments_and_the_refusals_of_sessions_are_neither_public_nor_of_an_account(events):
     hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
-    assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED, EventKind.SESSION_REJECTED}
+    of_adjustments = {EventKind.ADJUSTMENT_MADE, EventKind.ADJUSTMENT_REJECTED}
+    assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED, EventKind.SESSION_REJECTED, *of_adjustments}
 
 
 def test_a_kind_of_event_that_nobody_has_thought_of_is_private():

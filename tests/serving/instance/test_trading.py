@@ -8,9 +8,11 @@ from urllib.parse import parse_qsl
 import pytest
 
 from cli.common.diagnosis import why_no_quorum
+from raftbook.engine.adjustments import with_trade
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.notary.notes import Note
-from raftbook.vocabulary.commands import RevokeKey
+from raftbook.vocabulary.commands import CorrectTrade, RevokeKey
+from raftbook.vocabulary.event_bytes import decode_trade
 from tests.serving.instance.conftest import refusal
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
 from tests.support.long_reports import KEPT, ORDERS, sell_many, shorten_reports
@@ -51,6 +53,21 @@ async def test_the_stream_has_the_messages_of_a_node(venue, channel):
     venue.enter("bob sell 5 ACME @ 100 id=s", "bob cancel nothing", "alice buy 2 ACME @ 100 id=b")
     for _ in range(3 if channel in ("book", "l3") else 1):
         assert await anext(feeds[0]) == await anext(feeds[1])
+
+
+async def test_a_corrected_fill_reaches_the_owner_and_raises_no_alarm(venue):
+    instance = await venue.instance()
+    await venue.trade(1)
+    feed = instance.client.own_orders("alice")
+    await anext(feed)
+    exchange = venue.leader.state.exchange
+    trade = decode_trade(exchange.books["ACME"].trades[-1])
+    venue.leader.execute(with_trade(CorrectTrade(trade.trade_id, "A typo"), trade, exchange.instruments["ACME"]))
+    message = await anext(feed)
+    assert [(one["event"], one["account"]) for one in message["adjustments"]] == [("fill_corrected", "alice")]
+    assert message["events"] == [], "an earlier instance takes each of these with a trade id for a fill"
+    await venue.trade(1)
+    assert (await instance.status())["status"] == "confirmed"
 
 
 async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_has_that_key(venue):

@@ -31,7 +31,16 @@ from raftbook.serving.doors.binance.common.list_shapes import list_event
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS, notional
 from raftbook.serving.server.formats.slices import Packed, Slices
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
-from raftbook.vocabulary.events import AccountEvent, Event, OrderEvent, OrderState, Trade, TransferEvent
+from raftbook.vocabulary.events import (
+    AccountEvent,
+    Event,
+    FillCorrection,
+    MovementEvent,
+    OrderEvent,
+    OrderState,
+    Trade,
+    TransferEvent,
+)
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason, TransferType
 
@@ -155,15 +164,16 @@ class AccountEvents:
         time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
         foresight = _foresight(own)
         for event in own:
-            if isinstance(event, OrderEvent | Trade):
+            if isinstance(event, OrderEvent | Trade | FillCorrection):
                 instrument = instruments[event.symbol]
-                if is_listed(instrument):
+                if is_listed(instrument) and not isinstance(event, FillCorrection):
                     yield from self._reports(event, foresight, instrument)
                 # The orders of other instruments, such as contracts, change balances too.
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
             for asset, delta in self._transfers(entry.events):
                 yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
+                assets[asset] = None
             assets |= dict.fromkeys(filter(None, self._received(entry.events, instruments)))
             assets |= dict.fromkeys(entry.paid.get(self.account, ()))
         if assets:
@@ -171,9 +181,11 @@ class AccountEvents:
             yield {"e": "outboundAccountPosition", "E": time, "u": time, "B": balances}
 
     def _transfers(self, events: Iterable[Event]) -> Iterator[tuple[str, str]]:
-        """The asset of each transfer of this account, and by how much it changed the balance."""
+        """The asset of each transfer, correction and dividend of this account, and the change of its balance."""
         for event in events:
-            if isinstance(event, TransferEvent) and not event.duplicate:
+            if isinstance(event, MovementEvent) and event.account == self.account:
+                yield event.asset, number_text(event.amount)
+            elif isinstance(event, TransferEvent) and not event.duplicate:
                 amount = number_text(event.amount)
                 if event.account == self.account:
                     yield event.asset, amount if event.op is TransferType.DEPOSIT else f"-{amount}"

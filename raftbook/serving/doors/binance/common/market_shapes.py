@@ -127,6 +127,9 @@ def filters_to_json(instrument: Instrument, *, has_trailing: bool, is_strict: bo
         filters.append({"filterType": "PERCENT_PRICE_BY_SIDE", **by_side, "avgPriceMins": 0})
     if instrument.max_open_orders is not None:
         filters.append({"filterType": "MAX_NUM_ORDERS", "maxNumOrders": instrument.max_open_orders})
+    if instrument.max_position is not None:
+        largest = decimal_text(instrument.max_position, instrument.quantity_decimals)
+        filters.append({"filterType": "MAX_POSITION", "maxPosition": largest})
     if has_trailing:
         least, most = TRAILING_DELTAS[0], TRAILING_DELTAS[-1]
         above = {"minTrailingAboveDelta": least, "maxTrailingAboveDelta": most}

@@ -429,11 +429,15 @@ class AccountValue(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Need(Struct, kw_only=True, forbid_unknown_fields=True):
-    """Something that an instrument waits for an operator to do. `detail` says what to do."""
+    """Something that an instrument waits for an operator to do. `detail` says what to do.
+
+    An answer has its `question`. If several answers are halted, or wait for their result, the first stands for all.
+    """
 
     symbol: Symbol
     reason: MarketReason
     detail: str
+    question: Symbol | UnsetType = UNSET
 
 
 class OperatorNeed(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -446,6 +450,7 @@ class OperatorNeed(Struct, kw_only=True, forbid_unknown_fields=True):
     reason: Literal[MarketReason, ClusterReason]
     detail: str
     symbol: Symbol | UnsetType = UNSET
+    question: Symbol | UnsetType = UNSET
     node: str | UnsetType = UNSET
     shard: str | UnsetType = UNSET
 

@@ -14,7 +14,7 @@ from raftbook.formats.json.market import candle_to_json, candles_to_json, level3
 from raftbook.formats.json.numbers import price_text
 from raftbook.market_data.candles import CANDLE_INTERVALS
 from raftbook.queries import State
-from raftbook.queries.attention import needs_of
+from raftbook.queries.attention import needs_of, once_for_a_question
 from raftbook.queries.markets import (
     book_size,
     depth_of,
@@ -236,6 +236,6 @@ def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Readin
             needs += needs_of(write(), now)
             if count % _SLICE_LISTINGS == 0:
                 await desk.slices.turn()
-        return HttpAnswer(Items(needs, lambda need: need), log_index)
+        return HttpAnswer(Items(once_for_a_question(needs), lambda need: need), log_index)
 
     return Reading(len(instruments_of(desk.reads.state)), read)
