@@ -522,6 +522,9 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
         async with page.expect_download() as download:
             await page.click("#save-checkpoint")
         assert await client.compare_checkpoint((await (await download.value).path()).read_text()) > 0
+    await page.set_viewport_size({"width": 1024, "height": 768})
+    assert await page.locator("#account").evaluate("field => field.scrollWidth <= field.clientWidth")
+    assert await page.evaluate("document.documentElement.scrollWidth") == 1024
     assert pages.complaints == []
     await cluster.terminate("own")
     await expect(page.locator("#confirmed")).to_have_text("Instance stopped")

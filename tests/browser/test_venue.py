@@ -14,7 +14,7 @@ from playwright.async_api import expect
 import raftbook
 from cli.display.spreadsheet import text_cell
 from raftbook.security.signing import format_key
-from tests.browser.conftest import DESK, PATIENCE_MS
+from tests.browser.conftest import DESK, PATIENCE_MS, PHONE
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.support.spreadsheet_texts import LEFT_ALONE, RUN_OR_CHANGED
 
@@ -129,6 +129,11 @@ async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page)
     await expect(page.get_by_label("Contract", exact=True)).to_contain_text(TITLE)
     await page.get_by_role("link", name="Accounts").click()
     await expect(row(page, "yes")).to_contain_text("13.00 USD")
+    await page.goto(f"{venue}/admin#settle/RAIN")
+    await press(page, "Correct the result")
+    await press(await fill(page, price="0", explanation="It did not rain"), "Preview")
+    await expect(form.locator("tbody tr")).to_have_text(["no10.00USD", "yes-10.00USD"])
+    await press(form, "Close")
 
     await page.goto(f"{venue}/#RAIN")
     await expect(page.locator("#about-title")).to_have_text(TITLE)
@@ -345,3 +350,92 @@ async def test_a_refusal_for_a_limit_says_which_one(venue: str, page: Page):
         return [inWords("too_many_open_orders", "too many tips"), inWords("too_many_matches", "wait a second")];
     }""")
     assert words == ["Too many tips.", "Wait a second."]
+
+
+async def fits_a_phone(page: Page, name: str) -> None:
+    await page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
+    assert await page.evaluate("document.documentElement.scrollWidth") == PHONE[0], name
+    for part in await page.locator("dialog.asking, .preview, .wordy, #balances:visible, #fills:visible").all():
+        assert await part.evaluate("part => part.scrollWidth <= part.clientWidth"), name
+    await page.set_viewport_size({"width": DESK[0], "height": DESK[1]})
+
+
+async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # noqa: PLR0915 (one story)
+    await open_with_key(page, f"{venue}/admin", "operator")
+    await press(page, "Add question")
+    await page.select_option("[name=quote_asset]", "USD")
+    await send(page, "Add", question="RACE", title="Who wins?", answers="ANN, BEN CAT", max_position="50")
+    enter(venue, deposit("fan", "10", "r"), deposit("foe", "10", "r"))
+    for symbol in ("RACE-ANN", "RACE-BEN"):
+        enter(venue, order("fan", "buy", "10", symbol, "0.40"), order("foe", "sell", "8", symbol, "0.40"))
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        trade_id = client.trades("RACE-BEN")[0]["trade_id"]
+
+    trader = await page.context.new_page()
+    await trader.add_init_script("localStorage.setItem('raftbook.accounts', 'fan')")
+    await open_with_key(trader, f"{venue}/#RACE-ANN", "operator")
+    answers = trader.locator("#answers button")
+    await expect(answers).to_have_text(["ANN0.408 Yes", "BEN0.408 Yes", "CAT\u2013"])
+    await answers.nth(1).click()
+    await expect(trader.locator("#instrument-name")).to_have_text("RACE-BEN")
+    await expect(trader.locator("#about-limit")).to_have_text("Largest position: 50")
+
+    await page.get_by_role("link", name="Money").click()
+    await press(page, "Take back a trade")
+    form = await fill(page, trade_id="999999", explanation=TITLE)
+    await press(form, "Preview")
+    await expect(form).to_contain_text("There is no trade 999999")
+    await press(await fill(page, trade_id=str(trade_id)), "Preview")
+    await expect(form).to_contain_text("fan bought 8 RACE-BEN from foe at 0.40.")
+    await expect(form.locator("tbody tr")).to_have_text(["fan3.20USD", "foe4.80USD"])
+    await send(page, "Take back")
+    await trader.click("#tab-fills")
+    await expect(trader.locator("#fill-rows .explanation")).to_have_text(f"Taken back: {TITLE}")
+    await expect(answers.nth(1)).not_to_contain_text("8 Yes")
+    await trader.reload()
+    await trader.click("#tab-fills")
+    await expect(trader.locator("#fill-rows .explanation")).to_have_text(f"Taken back: {TITLE}")
+    await trader.evaluate("document.querySelector('#bottom-tabs [data-tab=orders]').click()")
+    await fits_a_phone(trader, "fills")
+
+    enter(venue, *({"op": "set_status", "symbol": f"RACE-{name}", "status": "ended"} for name in ("ANN", "BEN")))
+    await page.get_by_role("link", name="Instruments").click()
+    await expect(page.locator('tr[data-key^="RACE-"][data-key$="not_settled"] b')).to_have_text(["RACE"])
+    await press(row(page, "RACE-ANN not_settled"), "Settle")
+    await expect(page.get_by_label("Result").get_by_role("button")).to_have_text(["No", "Settle"])
+    await press(page, "Choose the winner")
+    await page.select_option("[name=winner]", "ANN")
+    await press(form, "Preview")
+    await expect(form.locator("tbody tr").first).to_have_text("fan8.00USD")
+    await send(page, "Settle")
+    await expect(page.get_by_label("Contract", exact=True)).to_contain_text("At 1.00. All accounts are paid.")
+
+    enter(venue, {**deposit("fan", "10", "out"), "op": "withdraw"})
+    await press(page, "Correct the result")
+    await page.select_option("[name=winner]", "BEN")
+    await press(await fill(page, explanation="Ann took a short cut"), "Preview")
+    await expect(form.locator("table").first).to_have_text("AccountLacksAssetfan3.20USD")
+    await expect(form.get_by_role("button", name="Correct")).to_have_count(0)
+    await fits_a_phone(page, "lacks")
+    enter(venue, deposit("fan", "10", "back"))
+    await press(form, "Preview")
+    await send(page, "Correct")
+    await expect(answers.nth(1)).to_contain_text("settled at 1.00")
+    await expect(trader.locator("#about-terms")).to_have_text("Settled at 1.00 USD: Yes")
+
+    enter(venue, {"op": "add_asset", "asset": "GOLD", "decimals": 0}, {**deposit("fan", "3", "g"), "asset": "GOLD"})
+    await page.get_by_role("link", name="Money").click()
+    await press(page, "Pay a dividend")
+    await page.select_option("[name=asset]", "GOLD")
+    await page.select_option("[name=paid_asset]", "USD")
+    await press(await fill(page, from_account="foe", amount="1", reference="q1"), "Preview")
+    await expect(form.locator("tbody tr").first).to_have_text("fan3.00USD")
+    await press(await fill(page, amount="0,50"), "Preview")  # Other values need a preview of their own.
+    await send(page, "Pay")
+    made = ["Dividend of 0.5 USD for each GOLD, from foe", "Result of RACE: BEN", f"8 RACE-BEN at 0.40{TITLE}"]
+    await expect(page.get_by_label("Corrections and dividends").locator("tbody tr")).to_contain_text(made)
+    await fits_a_phone(page, "money")
+    await trader.click("#tab-balances")
+    lines = ["Dividend on GOLD: q11.50 USD", "RACE-ANN corrected: Ann took a short cut-8.00 USD", f"{TITLE}3.20 USD"]
+    await expect(trader.locator("#adjustment-rows tr")).to_contain_text(lines)
+    await fits_a_phone(trader, "balances")

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from raftbook.client import RaftbookClient
 from tests.support.fix_text import has
 from tests.system.fix_engines import failover
 from tests.system.fix_engines.engines import order, quickfix, serve_fix, trade
@@ -78,6 +79,10 @@ async def test_quickfix_sends_every_request_and_accepts_every_answer(cluster):
         market.send(BOOK.format("whole", "ACME") + "263=2|264=5")
         await market.ask(BOOK.format("whole", "ACME") + "263=1|264=5", "35=W|262=whole|268=0")
         await copy.expect("got|150=F|11=entry|66=m")
+        async with RaftbookClient(cluster.url("n1")) as client:
+            await client.submit({"op": "correct_trade", "trade_id": 1, "explanation": "A typo"})
+        for engine in (trader, copy):
+            await engine.expect("got|150=H|527=1|58=A typo")
         await asyncio.gather(*(engine.log_out() for engine in (market, copy, trader)))
     assert market.rejects + copy.rejects + trader.rejects == []
 

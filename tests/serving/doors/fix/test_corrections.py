@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftbook.engine.adjustments import with_trade
 from raftbook.vocabulary.commands import CorrectTrade, SetFees, SetLimits
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Number, Side
 from tests.support.fix_text import has
 from tests.support.fix_venue import Market, Venue
+
+pytestmark = pytest.mark.quick
 
 BUY = "35=D|11={}|55=COIN|54=1|38={}|40=2|44=10|59=1"
 SELL = "55=COIN|54=2|38=2|40=2|44=10"

@@ -1,6 +1,7 @@
 // Puts the page together: the chosen market and account, the feeds, and the panels that show them.
 
 import { showAbout } from "./frame/about.js";
+import { AnswerList } from "./market/answers.js";
 import { Api, Refused } from "./connection/api.js";
 import { BalancesView } from "./trading/balances_view.js";
 import { LocalBook } from "./market/book.js";
@@ -76,6 +77,8 @@ let bookFeed = null;
 let tradesFeed = null;
 /** @type {Feed | null} */
 let ordersFeed = null;
+/** The log index for which the ledger was last asked. */
+let ledgerIndex = 0;
 let balances = new Balances();
 /** @type {Feed | null} */
 let balancesFeed = null;
@@ -85,6 +88,7 @@ let positionsFeed = null;
 
 const topBar = new TopBar();
 const marketList = new MarketList(api, instruments, showInstrument);
+const answerList = new AnswerList(api, (symbol) => showSymbol(symbol).catch(showProblem));
 const chart = new PriceChart(api);
 const depthChart = new DepthChart();
 const tradesView = new TradesView();
@@ -213,8 +217,22 @@ function showInstrument(chosen) {
   ordersChanged();
 }
 
+/**
+ * Also one that is settled, which the usual list lacks.
+ * @param {string} symbol
+ */
+async function showSymbol(symbol) {
+  if (!instruments.has(symbol)) {
+    const { document } = await api.get("/v1/instruments?all=true");
+    instruments.set(symbol, new Instrument(known(document.find((each) => each.symbol === symbol))));
+  }
+  showInstrument(known(instruments.get(symbol)));
+}
+
 function aboutChanged() {
-  if (instrument !== null && book !== null) showAbout(instrument, book, positions);
+  if (instrument === null || book === null) return;
+  showAbout(instrument, book, positions);
+  answerList.show(instrument, positions);
 }
 
 /** Counts down to the next step of the schedule, and then asks for the one after it. */
@@ -336,6 +354,10 @@ function showAccount(chosen) {
   /** @param {FeedMessage} message */
   const changed = (message) => {
     if (message.type === "snapshot") loadFills(shown, chosen); // There may have been some while nobody followed.
+    const update = /** @type {OrdersMessage} */ (message);
+    const adjustments = update.type === "update" ? (update.adjustments ?? []) : [];
+    if (message.type === "snapshot" || adjustments.length > 0) loadLedger(shown, chosen, message.sequence);
+    if (adjustments.length > 0) tellAdjustment(adjustments[0]);
     ordersChanged();
   };
   ordersFeed = stream.subscribe({ channel: "orders", account: chosen }, shown, changed, (code, detail) => {
@@ -356,6 +378,25 @@ async function loadFills(shown, of) {
   if (answer === undefined) return;
   shown.addPast(answer.document);
   ordersChanged();
+}
+
+/**
+ * The latest lines of the ledger, for the corrections and dividends among them.
+ * @param {OwnOrders} shown @param {string} of @param {number} index
+ */
+async function loadLedger(shown, of, index) {
+  ledgerIndex = index;
+  const answer = await api.get(`/v1/ledger?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}&at_least=${index}`).catch(showProblem);
+  if (answer === undefined || shown !== own || index !== ledgerIndex) return;
+  for (const { cause, trade_id: tradeId, explanation } of answer.document) if (cause === "trade_correction") shown.markCorrected(known(tradeId), explanation);
+  balancesView.showLedger(answer.document);
+  ordersChanged();
+}
+
+/** @param {ApiEvent} event The first that an entry has for the account. */
+function tellAdjustment(event) {
+  if (event.event === "fill_corrected") toast("wait", `Your trade in ${event.symbol} was taken back`, event.explanation, { stays: true });
+  else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : `Correction in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
 }
 
 async function loadEnded() {

@@ -73,7 +73,7 @@ type Subscription = { channel: string; symbol?: string; account?: string; interv
 type FeedMessage = Subscription & { type: "snapshot" | "update" | "unsubscribed"; sequence: number; first_sequence?: number };
 type BookMessage = FeedMessage & Partial<Pick<V1.Book, "bids" | "asks" | "status" | "indication">> & { last_price?: string; settlement_price?: string };
 type TradesMessage = FeedMessage & ({ type: "snapshot"; trades: V1.Trade[] } | ({ type: "update"; previous_trade_id?: number } & V1.Trade));
-type OrdersMessage = FeedMessage & ({ type: "snapshot"; orders: V1.Order[] } | { type: "update"; events: ApiEvent[] });
+type OrdersMessage = FeedMessage & ({ type: "snapshot"; orders: V1.Order[] } | { type: "update"; events: ApiEvent[]; adjustments?: ApiEvent[] });
 /** What keeps a feed's state. `apply` returns false for a message that does not follow `position`. */
 type Model<Message extends FeedMessage> = { position: number | null; apply(message: Message): boolean; reset(): void };
 type Feed = {
@@ -114,7 +114,7 @@ type TicketUnits = Record<"price" | "stopPrice" | "quantity", bigint | null>;
 /** What is wrong, by the name of the field. */
 type Errors = Record<string, string>;
 /** With `atEntry`, the order traded on arrival, so its report has told the user. */
-type Fill = Pick<V1.Fill, "trade_id" | "timestamp" | "symbol" | "order_id" | "side" | "price" | "quantity" | "auction"> & { role: string; atEntry?: boolean };
+type Fill = Pick<V1.Fill, "trade_id" | "timestamp" | "symbol" | "order_id" | "side" | "price" | "quantity" | "auction"> & { role: string; atEntry?: boolean; corrected?: boolean };
 
 // --- What is shown -------------------------------------------------------------------------------------------------------
 
@@ -126,6 +126,8 @@ type Tell = (kind: NoticeKind, title: string, text: string) => void;
 type View = { panels: HTMLElement[]; refresh: () => unknown; showHealth?: (health: Health | null) => void };
 /** What a node has just said of the cluster. A view gets null if no node has told it. */
 type Health = { cluster: V1.Cluster; needs: V1.OperatorNeed[] };
+/** What a command would do. */
+type Preview = { isPossible: boolean; text: string; tables: Child[] };
 type Column<Item> = { title: string; isNumber?: boolean; cell: (item: Item) => Child };
 /** The functions of buttons, by their texts. */
 type Actions = Record<string, () => unknown>;

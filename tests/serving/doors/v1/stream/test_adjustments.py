@@ -11,6 +11,8 @@ from raftbook.vocabulary.types import Number
 from tests.engine.script_commands import parse_command
 from tests.support.keyed_venue import ADMIN, ALICE, ALICES_READER, stream_of
 
+pytestmark = pytest.mark.quick
+
 MARKET = (
     "asset USD decimals=2",
     "instrument RAIN price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 quote=USD floor=0 cap=1",

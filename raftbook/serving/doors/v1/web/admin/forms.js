@@ -20,6 +20,7 @@ export class WrongInput extends Error {}
  * @property {(values: Typed) => Command[]} commands Makes the commands, or raises WrongInput.
  * @property {(values: Typed) => string} done The text of the notice afterwards.
  * @property {(commands: Command[]) => Promise<string | null> | null} [warning] After a text, the operator must press the button again.
+ * @property {((commands: Command[]) => Promise<Preview>) | null} [preview] The first press of the button only shows this. It may raise WrongInput.
  * @property {(form: HTMLFormElement) => void} [refused] Is called when it is certain that no attempt was executed.
  */
 
@@ -28,13 +29,15 @@ export class WrongInput extends Error {}
  * @template {Values} Typed
  * @param {Venue} venue @param {Question<Typed>} question @returns {Promise<Typed | null>}
  */
-export function ask(venue, { title, text = "", fields = [], typed = null, isDangerous = typed !== null, yes, commands, done, warning = () => null, refused = () => {} }) {
+export function ask(venue, { title, text = "", fields = [], typed = null, isDangerous = typed !== null, yes, commands, done, warning = () => null, preview = null, refused = () => {} }) {
   const all = typed === null ? fields : [...fields, { name: "typed", label: `Type ${typed} to confirm`, isWide: true }];
   const report = element("p", { class: "last-report", role: "status" });
   const send = element("button", { type: "submit", class: isDangerous ? "danger" : "primary", disabled: typed !== null }, yes);
   const close = element("button", { type: "button", class: "quiet" }, "Close");
   const inputs = element("div", { class: "fields" }, ...all.map(fieldOf));
-  const { dialog, form } = openDialog(title, element("p", {}, text), inputs, report, buttonRow(close, send));
+  const tables = element("div", { class: "preview" });
+  const { dialog, form } = openDialog(title, element("p", {}, text), inputs, report, tables, buttonRow(close, send));
+  let needsPreview = false;
   let isSending = false;
   let wasInDoubt = false;
   /** @type {Typed | null} */
@@ -54,11 +57,26 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
   const showWarning = (words) => {
     if (words !== shownWarning) tell("wait", words === null ? "" : "Not sent yet", words ?? "");
     shownWarning = words;
-    send.textContent = words === null ? yes : `${yes} anyway`;
+    send.textContent = needsPreview ? "Preview" : words === null ? yes : `${yes} anyway`;
+    send.className = isDangerous && !needsPreview ? "danger" : "primary";
+  };
+  /** @param {Preview | null} shown Null while the values have none. */
+  const showPreview = (shown) => {
+    if (shown !== null) tell(shown.isPossible ? "wait" : "bad", shown.isPossible ? "Not sent yet" : "Not possible", shown.text);
+    else if (preview !== null && !wasInDoubt) tell("wait", "", "");
+    tables.replaceChildren(...(shown?.tables ?? []));
+    needsPreview = preview !== null && !shown?.isPossible;
+    showWarning(null);
   };
   const submit = async () => {
     const values = /** @type {Typed} */ (valuesOf(form, fields));
     const list = commands(values);
+    if (preview !== null && needsPreview) {
+      const shown = await preview(list);
+      // The operator may have typed meanwhile.
+      if (JSON.stringify(valuesOf(form, fields)) === JSON.stringify(values)) showPreview(shown);
+      return;
+    }
     const warned = await warning(list);
     if (!dialog.open) return;
     if (warned !== null && shownWarning === null) {
@@ -75,13 +93,15 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
     } else if (wasInDoubt && !isInDoubt) {
       tell("wait", "Outcome unknown", `The earlier attempt may have been executed. This one was not: ${words}`);
     } else {
+      if (!isInDoubt) showPreview(null);
       tell(kind, heading, words);
       if (!isInDoubt) refused(form);
     }
     wasInDoubt ||= isInDoubt;
   };
+  showPreview(null);
   form.addEventListener("input", () => {
-    showWarning(null);
+    showPreview(null);
     offer();
   });
   // The second click of a double click must not answer a warning that nobody has read.

@@ -8,10 +8,11 @@ import { Instrument } from "../market/instrument.js";
 
 const OPEN_STATUSES = { trading: "Trading", auction: "Auction", closed: "Closed" };
 /** @type {(Field & {name: Exclude<keyof V1.Instrument, "schedule" | "next_step">})[]} */
-const FEES = [
+export const FEES = [
   { name: "maker_fee", label: "Maker fee", isDecimal: true, hint: "%", placeholder: "0" },
   { name: "taker_fee", label: "Taker fee", isDecimal: true, hint: "%", placeholder: "0" },
 ];
+export const MAX_POSITION = /** @type {const} */ ({ name: "max_position", label: "Largest position", isDecimal: true });
 /** @type {(Field & {name: Exclude<keyof V1.Instrument, "schedule" | "next_step">})[]} */
 const LIMITS = [
   { name: "min_quantity", label: "Smallest quantity", isDecimal: true },
@@ -21,6 +22,7 @@ const LIMITS = [
   { name: "price_band", label: "Price band", isDecimal: true, hint: "%" },
   { name: "market_protection", label: "Market protection", isDecimal: true, hint: "%" },
   { name: "max_open_orders", label: "Open orders of an account", type: "number", min: 0 },
+  MAX_POSITION,
 ];
 
 /** @param {Venue} venue */

@@ -1,5 +1,6 @@
 // The operator's first view: what needs a hand, the nodes, and all instruments.
 
+import { addQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
 import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
 import { editSchedule } from "./schedule_form.js";
@@ -14,6 +15,8 @@ import { stepInWords } from "../basics/reasons.js";
 
 /** Each indication takes a request, so the auctions take turns. */
 const INDICATIONS_AT_ONCE = 8;
+/** The node lists these needs once for a question. */
+const FOR_ALL_ANSWERS = new Set(["halted", "not_settled"]);
 
 /** @param {Venue} _ @param {Listing} listing */
 const toSettle = (_, { symbol }) => location.assign(`#settle/${symbol}`);
@@ -25,9 +28,12 @@ const toSchedule = (_, { symbol }) => location.assign(`#schedule/${symbol}`);
  * @type {Partial<Record<V1.OperatorNeed["reason"], {text: (listing: Listing) => string, actions: ListingActions}>>}
  */
 const NEEDS = {
-  halted: { text: () => "It is halted until you resume it.", actions: { Resume: resume } },
+  halted: { text: ({ symbol, question }) => (question === undefined ? "It is halted until you resume it." : `Answers are halted until you resume them, ${symbol} first.`), actions: { Resume: resume } },
   volatility_auction: { text: (listing) => `A volatility auction began at ${showTime(known(listing.volatility_auction_since))}, and nothing ends it.`, actions: { Uncross: uncross } },
-  not_settled: { text: (listing) => `It has ended, and is not settled. That keeps ${counted(known(listing.position_count), "account")} waiting.`, actions: { Settle: toSettle } },
+  not_settled: {
+    text: ({ question, position_count: count }) => (question === undefined ? `It has ended, and is not settled. That keeps ${counted(known(count), "account")} waiting.` : "Answers have ended, and are not settled."),
+    actions: { Settle: toSettle },
+  },
   offsets_run_out: { text: ({ schedule }) => `Its offsets of ${schedule?.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
 };
 
@@ -42,7 +48,7 @@ export function instrumentsView(venue) {
   /** @type {Table<V1.OperatorNeed & {listing?: Listing}>} */
   const needs = new Table({
     columns: [
-      { title: "Where", cell: ({ listing, symbol, node }) => (listing ? named(listing) : element("b", {}, symbol ?? node ?? "Cluster")) },
+      { title: "Where", cell: ({ listing, symbol, node, reason }) => (listing ? named(FOR_ALL_ANSWERS.has(reason) ? { ...listing, symbol: listing.question ?? listing.symbol } : listing) : element("b", {}, symbol ?? node ?? "Cluster")) },
       { title: "Why", cell: ({ listing, reason, detail }) => (listing && NEEDS[reason]?.text(listing)) ?? withCommands(detail) },
     ],
     key: ({ symbol, reason, detail }) => (symbol === undefined ? detail : `${symbol} ${reason}`),
@@ -113,6 +119,7 @@ export function instrumentsView(venue) {
     element("label", { class: "check" }, withEnded, "Show all ended"),
     search.node,
     button("Halt all", () => haltAll(venue)),
+    button("Add question", () => addQuestion(venue)),
     button("Add instrument", () => addInstrument(venue), "primary"),
   ];
   needs.node.classList.add("needs");

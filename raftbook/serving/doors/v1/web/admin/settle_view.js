@@ -1,5 +1,6 @@
 // Settles a contract: what longs and shorts would get at a price, and then the accounts that are still to be paid.
 
+import { chooseWinner, correctResult } from "./adjustments.js";
 import { ask, plainNumber, WrongInput } from "./forms.js";
 import { crossingOf, halt } from "./instrument_actions.js";
 import { button, chooser, counted, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
@@ -47,7 +48,9 @@ export function settleView(venue, subject) {
   const halting = button("Halt first", () => halt(venue, known(listing)));
   const settling = button("Settle", settle, "danger");
   const result = panel("Result", [], element("div", { class: "controls" }, ...answers, middle, price, element("span", { class: "grow" }), halting, settling), preview.node);
-  const details = [panel("Contract", [], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
+  const choosing = button("Choose the winner", () => chooseWinner(venue, known(listing?.question), "settle_question"), "primary");
+  const correcting = button("Correct the result", () => correctResult(venue, known(listing)));
+  const details = [panel("Contract", [choosing, correcting], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
 
   /** @param {string} text */
   const readPayout = async (text) => venue.read(`/v1/instruments/${symbol}/payout?price=${encodeURIComponent(plainNumber(text))}`);
@@ -64,7 +67,7 @@ export function settleView(venue, subject) {
     const ending = contract.status === "ended" ? "" : ` This also ends it, and cancels all its orders.${crossing === null ? "" : ` ${crossing} They do not trade.`}`;
     await ask(venue, {
       title: `Settle ${symbol} at ${grouped(payout.price)}${answer === null ? "" : ` (${answer})`}?`,
-      text: `Longs get ${longs}. Shorts get ${shorts}.${ending} This cannot be undone.`,
+      text: `Longs get ${longs}. Shorts get ${shorts}.${ending} It never trades again.`,
       typed: symbol,
       yes: "Settle",
       commands: () => [{ op: "settle", symbol: contract.symbol, price: payout.price }],
@@ -93,7 +96,17 @@ export function settleView(venue, subject) {
     }
     const { settlement_price: settledAt, position_count: count = 0, status } = listing;
     for (const each of details) each.hidden = each === result && settledAt !== undefined;
+    // An answer can only be ruled out alone, and only while another is left.
+    const { question } = listing;
+    const left = listings.filter((each) => each.question === question && each.settlement_price === undefined);
     for (const each of answers) each.hidden = !new Instrument(listing).isQuestion;
+    for (const each of [middle, price]) each.hidden = question !== undefined;
+    if (question !== undefined) {
+      answers[0].hidden = true;
+      result.hidden ||= left.length < 2;
+    }
+    choosing.hidden = question === undefined || left.length === 0;
+    correcting.hidden = settledAt === undefined;
     settling.disabled = status === "trading" || status === "auction";
     halting.hidden = !settling.disabled;
     terms.show({

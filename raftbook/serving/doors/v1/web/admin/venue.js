@@ -106,7 +106,7 @@ export function outcomeOf(commands, reports, done) {
   }
   const isInDoubt = failed.some(({ status }) => status === "unknown");
   /** @param {Outcome} outcome */
-  const why = ({ reason, detail }) => REASONS[reason ?? ""] ?? (detail ? sentence(detail) : inWords(reason));
+  const why = ({ reason, detail, events }) => (events?.[0]?.event === "adjustment_rejected" && detail ? null : REASONS[reason ?? ""]) ?? (detail ? sentence(detail) : inWords(reason));
   const lines = failed.slice(0, MOST_NAMED).map((each) => (commands.length === 1 ? why(each) : `${each.symbol}: ${why(each)}`));
   if (failed.length > MOST_NAMED) lines.push(`And ${failed.length - MOST_NAMED} more.`);
   // A node of an earlier release cancels most orders of a large book one by one, before the command itself.

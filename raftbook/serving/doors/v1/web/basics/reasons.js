@@ -24,6 +24,7 @@ const REASONS = {
   notional_too_small: "The total is below the minimum of this market.",
   notional_too_large: "The total is above the maximum of this market.",
   insufficient_funds: "You do not have enough for this order.",
+  position_limit: "With your open orders, your position could pass the limit of this market.",
   account_blocked: "This account is blocked. Ask your administrator.",
   cancel_after: "A trading program of this account stopped.",
   disconnected: "The trading program that entered it lost its connection.",

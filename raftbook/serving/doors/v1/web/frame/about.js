@@ -1,4 +1,4 @@
-// The line below the top bar: the title of the market, the range or the result of a contract, the position, and the next step.
+// The line below the top bar: the title of the market, the range or the result of a contract, the position and its limit, and the next step.
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, setText } from "../basics/dom.js";
@@ -16,6 +16,7 @@ export function showAbout(instrument, book, positions) {
     title: instrument.title ?? "",
     terms: termsText(instrument, book.settlementPrice),
     position: instrument.isContract ? positionText(instrument, positions) : "",
+    limit: instrument.maxPosition === null || status === "ended" ? "" : `Largest position: ${instrument.showQuantity(instrument.maxPosition)}`,
     step: step === null || status === "ended" ? "" : `${stepInWords(step, status)} ${showCountdown(step.time, clusterClock.now())}`,
   };
   for (const [name, text] of Object.entries(texts)) setText(byId(`about-${name}`), text);

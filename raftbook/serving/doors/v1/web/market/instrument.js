@@ -14,6 +14,8 @@ export class Instrument {
   /** @type {bigint | null} */
   maxQuantity = null;
   /** @type {bigint | null} */
+  maxPosition = null;
+  /** @type {bigint | null} */
   minNotional = null;
   /** @type {bigint | null} */
   maxNotional = null;
@@ -31,6 +33,8 @@ export class Instrument {
     this.tick = unitsOf(document.tick_size, this.priceDecimals);
     this.lot = unitsOf(document.lot_size, this.quantityDecimals);
     this.title = document.title ?? null;
+    /** The question whose answer it is, or null. */
+    this.question = document.question ?? null;
     this.isContract = document.floor_price !== undefined;
     this.floor = unitsOf(document.floor_price ?? "0", this.priceDecimals);
     /** From the floor to the cap; 0 unless it is a contract. */
@@ -62,6 +66,7 @@ export class Instrument {
     this.#protection = optional(document.market_protection, PERCENT_DECIMALS) ?? USUAL_PROTECTION;
     this.minQuantity = optional(document.min_quantity, this.quantityDecimals);
     this.maxQuantity = optional(document.max_quantity, this.quantityDecimals);
+    this.maxPosition = optional(document.max_position, this.quantityDecimals);
     this.minNotional = optional(document.min_notional, this.priceDecimals + this.quantityDecimals);
     this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
     this.hasPhases = document.schedule?.phases !== undefined;

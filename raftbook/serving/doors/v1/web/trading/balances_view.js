@@ -1,9 +1,9 @@
-// The table of balances, and the account's total value. The node works out the values.
+// The table of balances, the account's total value, and its corrections and dividends. The node works out the values.
 
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
 import { shorter } from "./funds.js";
-import { grouped } from "../basics/format.js";
+import { grouped, showTime } from "../basics/format.js";
 
 const VALUES_INTERVAL_MS = 2_000;
 /** After a change of the account, the values are loaded sooner. */
@@ -11,6 +11,13 @@ const SHORTEST_INTERVAL_MS = 500;
 /** A value has two decimals, and more while it has fewer digits than this. */
 const VALUE_DIGITS = 6;
 const MOST_NAMED = 3;
+/** The lines of the ledger that are shown, by their cause. @type {Partial<Record<V1.LedgerLine["cause"], (line: V1.LedgerLine) => string>>} */
+const CAUSES = {
+  trade_correction: ({ symbol }) => `Trade in ${symbol} taken back`,
+  fee_correction: ({ symbol }) => `Fee in ${symbol} taken back`,
+  settlement_correction: ({ symbol }) => `Result of ${symbol} corrected`,
+  dividend: ({ dividend_asset: asset }) => `Dividend on ${asset}`,
+};
 
 export class BalancesView {
   #account = "";
@@ -45,7 +52,20 @@ export class BalancesView {
     this.#account = account;
     this.#balances = balances;
     this.#positions = positions;
+    this.showLedger([]); // That of another account.
     this.render();
+  }
+
+  /** @param {V1.LedgerLine[]} lines The latest first. */
+  showLedger(lines) {
+    const rows = lines.flatMap((line) => {
+      const what = CAUSES[line.cause]?.(line);
+      if (what === undefined) return [];
+      const words = element("td", {}, element("span", { class: "soft" }, `${showTime(line.timestamp)} `), `${what}: `, element("bdi", {}, line.explanation ?? line.reference ?? ""));
+      return [element("tr", {}, words, element("td", { class: "number" }, `${shorter(grouped(line.amount))} ${line.asset}`))];
+    });
+    byId("adjustment-rows").replaceChildren(...rows);
+    byId("adjustments").hidden = rows.length === 0;
   }
 
   /**

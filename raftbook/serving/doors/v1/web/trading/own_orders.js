@@ -10,6 +10,8 @@ export class OwnOrders {
   orders = new Map();
   /** The latest first. @type {Fill[]} */
   fills = [];
+  /** Why trades were taken back, by trade id, as far as it is known. @type {Map<number, string>} */
+  explanations = new Map();
   /** The log index of the last message; null before the first snapshot. @type {number | null} */
   position = null;
   /** Why the orders cannot be shown, or null. @type {string | null} */
@@ -48,7 +50,7 @@ export class OwnOrders {
     }
     if (this.position === null) return false;
     if (message.sequence <= this.position) return true;
-    for (const event of message.events) this.#applyEvent(event);
+    for (const event of [...message.events, ...(message.adjustments ?? [])]) this.#applyEvent(event);
     this.position = message.sequence;
     return true;
   }
@@ -58,8 +60,9 @@ export class OwnOrders {
    * @param {V1.Fill[]} fills
    */
   addPast(fills) {
+    for (const fill of fills) if (fill.corrected) this.markCorrected(fill.trade_id);
     const known = new Set(this.fills.map(nameOf));
-    const past = fills.map((fill) => ({ ...fill, role: fill.liquidity })).filter((fill) => !known.has(nameOf(fill)));
+    const past = fills.map((fill) => ({ ...fill, role: fill.liquidity, corrected: fill.corrected || this.explanations.has(fill.trade_id) })).filter((fill) => !known.has(nameOf(fill)));
     this.fills = [...this.fills, ...past].sort((one, other) => other.trade_id - one.trade_id).slice(0, FILLS_KEPT);
   }
 
@@ -71,9 +74,16 @@ export class OwnOrders {
     return [...this.orders.values()].filter((order) => order.symbol === symbol && order.status === "open" && order.price !== undefined);
   }
 
+  /** @param {number} tradeId @param {string} [explanation] */
+  markCorrected(tradeId, explanation) {
+    if (explanation !== undefined) this.explanations.set(tradeId, explanation);
+    for (const fill of this.fills) if (fill.trade_id === tradeId) fill.corrected = true;
+  }
+
   /** @param {ApiEvent} event */
   #applyEvent(event) {
     if (event.event === "trade") this.#applyTrade(event);
+    else if (event.event === "fill_corrected") this.markCorrected(event.trade_id, event.explanation);
     else if ("leaves_quantity" in event) {
       const before = this.orders.get(event.order_id);
       if (OPEN.has(event.status)) {

@@ -66,7 +66,7 @@ export class OwnOrdersView {
     const empty = byId("orders-empty");
     empty.hidden = orders.length > 0;
     setText(empty, this.#orders.problem ?? (this.#orders.position === null ? "Loading …" : "No open orders"));
-    this.#renderFills(this.#orders.fills);
+    this.#renderFills(this.#orders);
   }
 
   /** @param {V1.Order} order */
@@ -163,19 +163,19 @@ export class OwnOrdersView {
     return button;
   }
 
-  /** @param {Fill[]} fills */
-  #renderFills(fills) {
+  /** @param {OwnOrders} orders */
+  #renderFills({ fills, explanations }) {
     setText(byId("fill-count"), String(fills.length));
     byId("fills-empty").hidden = fills.length > 0;
     // New fills come first, and past ones last.
-    const shown = `${fills[0]?.trade_id} ${fills.length}`;
+    const shown = `${fills[0]?.trade_id} ${fills.length} ${fills.filter((fill) => fill.corrected).length} ${explanations.size}`;
     if (shown === this.#fillsShown) return;
     this.#fillsShown = shown;
     byId("fill-rows").replaceChildren(
-      ...fills.slice(0, MOST_ROWS).map((fill) =>
+      ...fills.slice(0, MOST_ROWS).flatMap((fill) => [
         element(
           "tr",
-          {},
+          { "data-corrected": fill.corrected },
           element("td", { class: "soft" }, showTime(fill.timestamp)),
           element("td", {}, element("b", {}, fill.symbol)),
           element("td", { class: `${fill.side}-text` }, fill.side === "buy" ? "Bought" : "Sold"),
@@ -185,7 +185,8 @@ export class OwnOrdersView {
           element("td", { class: "number soft" }, String(fill.order_id)),
           element("td", { class: "number" }, this.#receiptButton(fill)),
         ),
-      ),
+        ...(fill.corrected ? [explanationRow(explanations.get(fill.trade_id))] : []),
+      ]),
     );
   }
 
@@ -235,6 +236,12 @@ export class OwnOrdersView {
       });
     }
   }
+}
+
+/** @param {string | undefined} explanation */
+function explanationRow(explanation) {
+  const words = explanation === undefined ? ["Taken back"] : ["Taken back: ", element("bdi", {}, explanation)];
+  return element("tr", { class: "explanation" }, element("td", { colspan: 8 }, ...words));
 }
 
 /**

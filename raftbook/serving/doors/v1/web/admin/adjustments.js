@@ -1,0 +1,178 @@
+// Questions, corrections and dividends. Each form that moves money first shows its dry run.
+
+import { ask, assetOptions, WrongInput } from "./forms.js";
+import { FEES, MAX_POSITION } from "./instrument_actions.js";
+import { amounts, button, counted, MOST_ROWS, panel, Table } from "./parts.js";
+import { known, messageOf } from "../basics/checks.js";
+import { element } from "../basics/dom.js";
+import { grouped, showTime } from "../basics/format.js";
+import { sentence } from "../basics/reasons.js";
+
+/** @type {Field} */
+const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts can read it", required: true, isWide: true };
+/** No answer can have this name. */
+const VOID = "(void)";
+
+/** @param {Venue} venue */
+export async function addQuestion(venue) {
+  await ask(venue, {
+    title: "Add a question",
+    text: "Each answer becomes a contract from 0 to 1, such as RACE-ANN. They trade at once.",
+    fields: [
+      { name: "question", label: "Name", placeholder: "RACE", required: true },
+      { name: "quote_asset", label: "Quote asset", options: await someAssets(venue) },
+      { name: "title", label: "Title", placeholder: "Who wins?", required: true, isWide: true },
+      { name: "answers", label: "Answers", hint: "with spaces or commas between them", placeholder: "ANN BEN CAT", required: true, isWide: true },
+      ...FEES,
+      { ...MAX_POSITION, placeholder: "none" },
+    ],
+    yes: "Add",
+    commands: (values) => [{ op: "add_question", ...values, answers: String(values.answers).split(/[\s,]+/).filter(Boolean) }],
+    done: ({ question }) => `${question} was added`,
+  });
+}
+
+/**
+ * Enters the result of a question, or with `correct_question` another one.
+ * @param {Venue} venue @param {string} question @param {"settle_question" | "correct_question"} op
+ */
+export async function chooseWinner(venue, question, op) {
+  const { answers } = known((await venue.read("/v1/questions")).find((each) => each.question === question));
+  const isFirst = op === "settle_question";
+  const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
+  const options = { "": "Choose …", ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };
+  await askWithDryRun(venue, {
+    title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
+    text: isFirst ? "This ends the trading in all its answers, and cancels their orders." : "Each position gets or pays the difference.",
+    fields: [{ name: "winner", label: "Winner", options, value: "", required: true, isWide: true }, ...(isFirst ? [] : [EXPLANATION])],
+    yes: isFirst ? "Settle" : "Correct",
+    commands: ({ winner, ...rest }) => [{ op, question, ...(winner === VOID ? { void: true } : { winner }), ...rest }],
+    done: ({ winner }) => (winner === VOID ? `${question} is void` : `${winner} has won ${question}`),
+  });
+}
+
+/** @param {Venue} venue @param {V1.Instrument} listing */
+export function correctResult(venue, { symbol, question }) {
+  if (question !== undefined) return chooseWinner(venue, question, "correct_question");
+  return askWithDryRun(venue, {
+    title: `Correct the result of ${symbol}`,
+    text: "Each position gets or pays the difference.",
+    fields: [{ name: "price", label: "Price", isDecimal: true, required: true, isWide: true }, EXPLANATION],
+    yes: "Correct",
+    commands: (values) => [{ op: "correct_settlement", symbol, ...values }],
+    done: ({ price }) => `${symbol} is settled at ${price}`,
+  });
+}
+
+/** @param {Venue} venue */
+function takeBack(venue) {
+  return askWithDryRun(venue, {
+    title: "Take back a trade",
+    text: "Both sides get back what they gave, and their fees. Their orders stay as they are. This cannot be undone.",
+    fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION],
+    yes: "Take back",
+    commands: (values) => [{ op: "correct_trade", ...values }],
+    done: (values) => `Trade ${values.trade_id} was taken back`,
+  });
+}
+
+/** @param {Venue} venue */
+async function payDividend(venue) {
+  const options = { "": "Choose …", ...(await someAssets(venue)) };
+  await askWithDryRun(venue, {
+    title: "Pay a dividend",
+    text: "Each account gets the amount for each unit that it has, and a negative balance pays. The same reference counts once.",
+    fields: [
+      { name: "asset", label: "To the holders of", options, value: "", required: true },
+      { name: "from_account", label: "From the account", required: true },
+      { name: "amount", label: "Amount for each unit", isDecimal: true, inputmode: "decimal", required: true },
+      { name: "paid_asset", label: "Paid in", options, value: "", required: true },
+      { name: "reference", label: "Reference", placeholder: "2027-q1", required: true, isWide: true },
+    ],
+    yes: "Pay",
+    commands: (values) => [{ op: "pay_dividend", ...values }],
+    done: ({ asset }) => `The dividend on ${asset} was paid`,
+  });
+}
+
+/** @param {Venue} venue */
+async function someAssets(venue) {
+  const options = await assetOptions(venue);
+  if (Object.keys(options).length === 0) throw new Error("there are no assets yet; add one under Money");
+  return options;
+}
+
+/** @param {Venue} venue @param {import("./forms.js").Question<Values>} question */
+function askWithDryRun(venue, question) {
+  return ask(venue, { ...question, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
+}
+
+/** @param {Venue} venue @param {Command} command @returns {Promise<Preview>} */
+async function dryRun(venue, { explanation: _, ...command }) {
+  const fields = Object.entries({ ...command, limit: MOST_ROWS, consistency: "linearizable" }).filter(([, value]) => value !== undefined);
+  const query = fields.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
+  const found = await venue.read(`/v1/dry-run?${query}`).catch((error) => {
+    throw new WrongInput(sentence(messageOf(error)));
+  });
+  const { trade, outcome } = found;
+  const sentences = [
+    trade && `${trade.buyer} bought ${grouped(trade.quantity)} ${trade.symbol} from ${trade.seller} at ${grouped(trade.price)}.`,
+    ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),
+    outcome === "duplicate" && "This was done before, and would change nothing.",
+    outcome === "possible" && found.amount_count === 0 && "No money would move.",
+    found.shortfall_count > 0 && "Cancel orders of the accounts that lack money, or give them money or credit.",
+    outcome === "refused" && found.shortfall_count === 0 && sentence(known(found.detail)),
+  ];
+  return {
+    isPossible: outcome === "possible",
+    text: sentences.filter(Boolean).join(" "),
+    tables: [...amountTable("Lacks", found.shortfalls, found.shortfall_count), ...amountTable("Would get", found.amounts, found.amount_count)],
+  };
+}
+
+/** @param {string} title @param {V1.DryRun["amounts"]} rows @param {number} count */
+function amountTable(title, rows, count) {
+  if (count === 0) return [];
+  /** @type {Table<V1.DryRun["amounts"][number]>} */
+  const table = new Table({
+    columns: [{ title: "Account", cell: ({ account }) => account }, amounts(title, "amount"), { title: "Asset", cell: ({ asset }) => asset }],
+    key: ({ account, asset }) => `${title} ${account} ${asset}`,
+    empty: "",
+  });
+  table.show(rows);
+  return [table.node, element("p", { class: "note" }, count > rows.length ? `The first ${rows.length} of ${counted(count, "line")}` : "")];
+}
+
+/**
+ * The list of all corrections and dividends, the latest first.
+ * @param {Venue} venue
+ */
+export function adjustmentsPanel(venue) {
+  /** @type {Table<V1.Adjustment>} */
+  const table = new Table({
+    columns: [
+      { title: "When", cell: ({ made_at: time }) => `${new Date(time / 1e6).toLocaleDateString()} ${showTime(time)}` },
+      { title: "What", cell: inWords },
+      { title: "Reason or reference", cell: ({ explanation, reference }) => element("bdi", {}, explanation ?? reference ?? "") },
+    ],
+    key: (adjustment) => `adjustment ${adjustment.adjustment_id}`,
+    empty: "Nothing was corrected, and no dividend was paid.",
+  });
+  table.node.classList.add("wordy");
+  const tools = [button("Take back a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Pay a dividend", () => payDividend(venue))];
+  const more = element("p", { class: "note", hidden: true }, `These are the latest ${MOST_ROWS}. `, element("code", {}, "raftbook correct list"), " has all.");
+  const refresh = async () => {
+    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&limit=${MOST_ROWS}`);
+    table.show(document);
+    more.hidden = nextCursor === null;
+  };
+  return { node: panel("Corrections and dividends", tools, table.node, more), refresh };
+}
+
+/** @param {V1.Adjustment} made */
+function inWords({ adjustment_type: type, symbol, price = "", ...made }) {
+  if (type === "trade") return `Trade ${made.trade_id} taken back: ${grouped(known(made.quantity))} ${symbol} at ${grouped(price)}`;
+  if (type === "settlement") return `Result of ${symbol}: ${grouped(price)} instead of ${grouped(known(made.former_price))}`;
+  if (type === "question") return `Result of ${made.question}: ${made.winner ?? "void"}`;
+  return `Dividend of ${grouped(known(made.amount))} ${made.paid_asset} for each ${made.asset}, from ${made.from_account}`;
+}
