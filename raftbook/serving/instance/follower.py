@@ -274,7 +274,7 @@ class Follower:
                 why="the node has skipped them, as it does in a burst; compare `raftbook fills` with `raftbook trades`",
             )
         for event in events:
-            if isinstance(event, dict) and "trade_id" in event and event.get("event") != "fill_corrected":
+            if isinstance(event, dict) and "trade_id" in event:
                 self._unchecked_fills.append(Fill(url, str(message.get("account")), {**event, "log_index": index}))
         if len(self._unchecked_fills) + len(self.suspects) > MOST_FILLS:
             self.forget(url)
