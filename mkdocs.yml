@@ -111,6 +111,7 @@ nav:
           - money.md
           - schedules.md
           - contracts.md
+          - corrections.md
           - account-limits.md
           - operating/daily-work.md
           - operating/page.md

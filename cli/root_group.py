@@ -106,10 +106,13 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "certs": Place("cli.commands.operating.certs", is_group=True),
         "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
         "instrument": Place("cli.commands.operating.instrument", is_group=True),
+        "question": Place("cli.commands.operating.adjustments", "question_app", is_group=True),
     },
     "Manage money": {
         "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),
         **dict.fromkeys(("deposit", "withdraw", "transfer", "money"), Place("cli.commands.trading.money")),
+        "dividend": Place("cli.commands.operating.adjustments"),
+        "correct": Place("cli.commands.operating.adjustments", "correct_app", is_group=True),
         "ranking": Place("cli.commands.group"),
     },
     "Without a cluster": {

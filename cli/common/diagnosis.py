@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping, Sized
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cli.common.access import PROBE_TIMEOUT_S
 from cli.common.options import DEFAULT_ACCOUNT
@@ -18,6 +18,15 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 _Rows = TypeVar("_Rows", bound=Sized)
+_REMEDIES: Final[Mapping[tuple[object, object], str]] = {
+    (None, "unknown_question"): "`raftbook question list` lists the questions",
+    (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",
+    ("settle", "invalid_question"): "use `raftbook question settle`",
+    ("settle", "already_settled"): "`raftbook correct settlement` enters another result",
+    ("settle_question", "already_settled"): "`raftbook correct settlement` enters another result",
+    ("correct_settlement", "invalid_question"): "name the question, and give --winner or --void",
+}
+"""By the `op` of the command, or None for all, and the reason."""
 
 
 async def why_no_quorum(client: RaftbookClient) -> str | None:
@@ -95,6 +104,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     symbol, account = command.get("symbol"), command.get("account", DEFAULT_ACCOUNT)
     if reason in (Reason.UNKNOWN_SYMBOL.value, Reason.UNKNOWN_ORDER.value) and symbol is not None:
         unknown = await unknown_symbol(client, str(symbol))
+        if unknown is not None and command.get("op") == "correct_settlement":
+            return f"{unknown}. For a question, give --winner or --void"
         if unknown is not None:
             return unknown
     if reason == Reason.UNKNOWN_ASSET.value and command.get("asset") is not None:
@@ -104,7 +115,9 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     if reason == Reason.INSTRUMENT_OPEN.value:
-        return how_to_stop(str(symbol))
+        # An answer that cannot be settled alone must not be halted in vain.
+        alone = await _unknown(client.payout(str(symbol), command["price"]), Reason.INVALID_QUESTION)
+        return alone or how_to_stop(str(symbol))
     if reason == Reason.INVALID_ORDER.value:
         return _missing_option(command["orders"][0] if "orders" in command else command)
     # The report shows an order that is closed already, which says enough.
@@ -120,7 +133,7 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
         )
     if reason == "forbidden" and account == DEFAULT_ACCOUNT and command.get("op") != "set_account_limits":
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
-    return None
+    return _REMEDIES.get((command.get("op"), reason)) or _REMEDIES.get((None, reason))
 
 
 def how_to_stop(symbol: str) -> str:

@@ -25,7 +25,7 @@ import typer
 from cli.common import completion
 from cli.display.errors import option_of
 from cli.display.output import OutputFormat
-from raftbook.vocabulary.commands import AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import OF_NODES, AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -90,6 +90,12 @@ _OTHER_NAMES: Final = {
     "taker_fee": "--taker",
     "status": "--then",
 }
+_METAVARS: Final = {
+    "trade_id": "TRADE_ID",
+    "paid_asset": "PAID_ASSET",
+    "explanation": "TEXT",
+    "max_position": "QUANTITY",
+}
 
 
 _OF_ONE_ORDER: Final = (NewOrder, CancelOrder, ReplaceOrder)
@@ -103,13 +109,16 @@ def fields_of_command(
     What they take follows from the declarations of the fields (vocabulary/commands.py), and so does what the help says
     of those that have no explanation here.
     """
-    fields = {field.name: field for field in fields_of(command) if field.name not in ("not_after", *without)}
+    left_out = ("not_after", *without, *OF_NODES.get(command, ()))
+    fields = {field.name: field for field in fields_of(command) if field.name not in left_out}
     if command in (CancelOrder, ReplaceOrder):  # They may have the symbol too, outside of the log.
         fields["symbol"] = fields_of(NewOrder)[0]
     options = []
     for name in dict.fromkeys((*arguments, *fields)):
         settings = _settings(fields[name])
         added = fields[name].added
+        if name in _METAVARS:
+            settings["metavar"] = _METAVARS[name]
         settings["help"] = explanations.get(name, (added and added.description) or settings["help"])
         if name in arguments:
             declared = typer.Argument(**settings)

@@ -19,6 +19,7 @@ from cli.display.output import OutputFormat, print_result
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
 from raftbook.errors import OutcomeUnknownError
+from raftbook.vocabulary.commands import COMMANDS
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -80,17 +81,15 @@ def submit_and_report(
     """
     from cli.common.decimals import NodeDecimals
     from raftbook.formats.json import KeptConditions, command_from_fields
-    from raftbook.vocabulary.commands import COMMANDS
 
     decimals = NodeDecimals(access)
     fields = {**fields, **decimals.decided(fields)}
     if "reference" in fields:
         has_new_id = not fields["reference"]
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
-    op = next(op for op, known in COMMANDS.items() if known is kind)
     conditions = KeptConditions()
     command = command_from_fields(
-        op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
+        op_of(kind), fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
     )
     document = conditions.document(command)
     report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
@@ -108,6 +107,10 @@ def submit_and_report(
         then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
         tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+
+
+def op_of(kind: type[Command]) -> str:
+    return next(op for op, known in COMMANDS.items() if known is kind)
 
 
 def _as_first_try(report: Json) -> Json:
@@ -184,6 +187,8 @@ def _submit_again(command: Json) -> str:
     """What to do if the outcome is unknown. Names the id of the command, since the user may not have chosen it."""
     from raftbook.client.submitting import may_be_repeated
 
+    if command["op"] in ("add_question", "correct_trade", "correct_settlement", "correct_question", "pay_dividend"):
+        return "run the same command again; it is executed only once"
     if not may_be_repeated(command):
         return "check what it has changed before you submit it again"
     for name in ("client_order_id", "client_list_id", "reference"):

@@ -58,14 +58,21 @@ def option_of(field: str) -> str:
     """The option for a field of a command: `--valid-for` for `valid_for_s`; AMOUNT is an argument. Pure."""
     if field in ("amount", "asset", "credit_limit", "node_id"):
         return field.rpartition("_")[2].upper()
-    return f"--{field.removesuffix('_s').replace('_', '-')}"
+    return _OTHER_NAMES.get(field, f"--{field.removesuffix('_s').replace('_', '-')}")
 
 
+_OTHER_NAMES: Final = {
+    "explanation": "--reason",
+    "from_account": "--from",
+    "answers": "--answer",
+    **{field: field.upper() for field in ("trade_id", "paid_asset", "question")},
+}
 _DID_NOT_ANSWER: Final = re.compile(r"^.* did not answer \((.*)\)$", re.DOTALL)
 """A reason that names the node again."""
 _FIELDS_AT_FAULT: Final = re.compile(r"^[a-z_]+(, [a-z_]+)*(?=: )")
 """The fields at the beginning of an InvalidCommandError's message."""
 _NEXT_COMMANDS: Final[Mapping[str, str]] = {
+    "invalid_question": "use `raftbook question settle`",
     "no_quorum": "`raftbook cluster status` shows which nodes are missing and how to start them",
     "unauthenticated": "an administrator creates one with `raftbook account create NAME --role read`",
     "unknown_order": "`raftbook orders --account ACCOUNT` lists the orders of an account",

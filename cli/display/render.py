@@ -5,6 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
+from cli.display.adjustments import event_words
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
 from cli.display.venue import limits_words, moment, schedule_words
 from raftbook.queries.attention import release_text
@@ -135,6 +136,8 @@ def event_line(event: Json) -> str:
             f"{place}{kind} {event['symbol']} {event['quantity']} @ {event['price']}: {event['account']} got "
             f"{event['amount']} {event['asset']}, profit {event['profit']}"
         )
+    if (words := event_words(event)) is not None:
+        return f"{place}{words}"
     if event.get("imbalance_quantity") is not None:
         return f"{place}{kind} {event['symbol']} {auction_words(event)}"
     if event.get("session_id") is not None:
@@ -174,7 +177,7 @@ def _venue_words(event: Json) -> str | None:
     if event.get("event") == "schedule_changed":
         return schedule_words(event) or "no schedule"
     if event.get("event") == "limits_changed":
-        return ", ".join(f"{name} {event[name]}" for name in SetLimits._fields[1:-1] if name in event) or "no limits"
+        return ", ".join(f"{name} {event[name]}" for name in SetLimits._fields[1:] if name in event) or "no limits"
     return None
 
 
@@ -337,6 +340,7 @@ INSTRUMENTS: Final = (
     Column("band %", "price_band", right=True, rank=9, rare=True),
     Column("protection %", "market_protection", right=True, rank=10, rare=True),
     Column("max orders", "max_open_orders", right=True, rank=11, rare=True),
+    Column("max position", "max_position", right=True, rank=7, rare=True),
     Column("self-trade prevention", "self_trade_prevention", rank=12, rare=True),
     Column("paid in", "quote_asset", rank=13, rare=True),
     Column("maker fee %", "maker_fee", right=True, rank=13, rare=True),

@@ -200,3 +200,9 @@ class TestContinuity:
     def test_a_message_without_its_number_is_no_node_s(self):
         with pytest.raises(ProblemError, match="no sequence"):
             Continuity("book").judge({"type": "snapshot", "sequence": "7"})
+
+
+def test_a_question_is_not_added_again_since_the_copy_would_be_refused():
+    delivery = Delivery([{"op": "add_question", "question": "RACE"}])
+    delivery.lost([0])
+    assert delivery.to_send == []

@@ -31,7 +31,7 @@ PAGES = {
     ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/group.md",): "curl -sf http://127.0.0.1:8101/readyz",
     ("docs/schedules.md", "docs/contracts.md"): "curl -sf http://127.0.0.1:8101/readyz",
-    ("docs/prediction-market.md", "docs/operating/daily-work.md", "docs/account-limits.md"): (
+    ("docs/prediction-market.md", "docs/corrections.md", "docs/operating/daily-work.md", "docs/account-limits.md"): (
         "curl -sf http://127.0.0.1:8101/readyz"
     ),
     ("docs/power.md",): "curl -sf http://127.0.0.1:8101/readyz",

@@ -76,7 +76,7 @@ def _section_of_commands(header: str, command: type) -> str:
             described = described or (f"{field.added.description} " if field.added else "")
             words = f"one of {expected(field.kind)}" if isinstance(field.kind, Word) else expected(field.kind)
             key = _key(command, field.name)
-            words = "a list of symbols of `[[instruments]]`" if key == "symbols" else words
+            words = "a list of symbols of `[[instruments]]` or of answers" if key == "symbols" else words
             lines.append(f"| `{key}` | {default} | {described}{words[0].upper()}{words[1:]}. |")
     return "\n".join([*lines, ""])
 

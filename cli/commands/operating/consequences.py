@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from cli.display.adjustments import money_words, subject_lines
 from cli.display.venue import payout_words, skipped_trades
 from raftbook.vocabulary.types import ALL_ACCOUNTS, SECOND_NS, SIGNING_LEVEL
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 _FINAL: Final = "This cannot be undone."
+_CORRECTABLE: Final = "From feature level 6 on, `raftbook correct settlement` can change the result for 30 days."
+_AMOUNTS_SHOWN: Final = 20
 OF_NEW_CLUSTER_ID: Final = (
     "The old voters cannot vouch for a cluster with a new id, so the instances of participants stop. Most voters of "
     "the new list must run to sign it, so first remove those that are lost. Then publish the output of `raftbook "
@@ -59,7 +62,24 @@ async def of_ending(symbol: str, client: RaftbookClient) -> str:
 
 
 async def of_settling(payout: Json, status: str, client: RaftbookClient) -> str:
-    return f"{payout_words(payout)}.\n{_FINAL if status == 'ended' else await of_ending(payout['symbol'], client)}"
+    ending = [] if status == "ended" else [await of_ending(payout["symbol"], client)]
+    return "\n".join([f"{payout_words(payout)}.", *ending, _CORRECTABLE])
+
+
+async def of_adjusting(tried: Json, client: RaftbookClient) -> str:
+    """`tried` is the dry run of a correction, a dividend or a question's result."""
+    lines = [*subject_lines(tried), *(f"{money_words(row)}." for row in tried["amounts"][:_AMOUNTS_SHOWN])]
+    if (more := tried["amount_count"] - _AMOUNTS_SHOWN) > 0:
+        lines.append(f"--dry-run lists {more:,} more.")
+    if not tried["amount_count"]:
+        lines.append("No money moves.")
+    if not tried["results"]:
+        return "\n".join([*lines, _FINAL])
+    symbols = {one["symbol"] for one in tried["results"]}
+    instruments = await client.instruments()
+    if ending := [one["symbol"] for one in instruments if one["symbol"] in symbols and one["status"] != "ended"]:
+        lines.append(f"Trading ends for good in {', '.join(ending)}, and all orders there are canceled.")
+    return "\n".join(lines)
 
 
 async def of_opening(symbol: str, client: RaftbookClient) -> str | None:

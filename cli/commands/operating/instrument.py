@@ -342,7 +342,7 @@ def _schedule_in(file: str) -> dict[str, object]:
         raise WrongUsageError(str(error)) from error
 
 
-# ---------------------------------------------------------------- what cannot be undone
+# ---------------------------------------------------------------- settlements
 
 
 @app.command()
@@ -355,9 +355,10 @@ def settle(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Settles a contract that has stopped trading, and so pays its holders. This cannot be undone.
+    """Settles a contract that has stopped trading, and so pays its holders. It never trades again.
 
     For a question from 0 to 1, YES is --price 1, and NO is --price 0. To void it, use a price between them.
+    For 30 days, `raftbook correct settlement` can change the result.
     """
     if dry_run or will_ask(yes):
         symbol, price = result["symbol"], with_plain_numbers(result, access)["price"]

@@ -21,10 +21,11 @@ from raftbook.cluster.config.cluster import (
 )
 from raftbook.cluster.config.toml_tables import Table, shortened
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.questions import symbol_of
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.security.certificates import HOST_NAME_PATTERN
-from raftbook.vocabulary.commands import AddAsset, Command, Entry, Run, SetAccountLimits
+from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddQuestion, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
@@ -230,22 +231,34 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
             raise ConfigError(f"{table.file}: {table.header} {why}; correct it there")
 
 
+def symbols_of(instruments: Sequence[AddInstrument], questions: Sequence[AddQuestion]) -> list[str]:
+    answers = [symbol_of(one.question, answer) for one in questions for answer in one.answers]
+    return [*(one.symbol for one in instruments), *answers]
+
+
 def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[str]]:
-    """For `instruments` and `schedules`, the symbols whose tables differ from what the exchange has, if any."""
+    """For `instruments`, `questions` and `schedules`, the names whose tables differ from what the exchange has."""
 
     def schedule_of(symbol: str) -> Schedule:
         found = exchange.schedule(symbol) if symbol in exchange.instruments else None
         return (found or NO_SCHEDULE)._replace(offsets=None)
 
+    fresh = Exchange(feature_level=NEWEST_LEVEL)
+    fresh.apply(1, Entry(1, (Run("configuration", 1, (*config.assets, *config.questions)),)))
     configured = {one.symbol: Schedule._make(one[1:-1]) for one in config.schedules}
     found = {
         "instruments": [
             one.symbol for one in config.instruments if instrument_of(one) != exchange.instruments.get(one.symbol)
         ],
+        "questions": [
+            one.question
+            for one in config.questions
+            if any(fresh.instruments.get(name) != exchange.instruments.get(name) for name in symbols_of((), [one]))
+        ],
         "schedules": [
-            one.symbol
-            for one in config.instruments
-            if configured.get(one.symbol, NO_SCHEDULE) != schedule_of(one.symbol)
+            symbol
+            for symbol in symbols_of(config.instruments, config.questions)
+            if configured.get(symbol, NO_SCHEDULE) != schedule_of(symbol)
         ],
     }
     return {name: symbols for name, symbols in found.items() if symbols}

@@ -26,6 +26,7 @@ from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
     AddNode,
+    AddQuestion,
     Command,
     CreateKey,
     Deposit,
@@ -345,6 +346,11 @@ class Config(Struct, frozen=True, kw_only=True):
     `base_asset` (what is traded) and `quote_asset` (what is paid), orders are backed by [money](../money.md). With
     `floor_price`, `cap_price` and `quote_asset`, it is a [contract](../contracts.md).
     """
+    questions: tuple[AddQuestion, ...] = ()
+    """The [questions](../prediction-market.md#several-answers) of a new cluster. Later, use `raftbook question add`.
+
+    Each answer is a contract with the symbol QUESTION-ANSWER.
+    """
     schedules: tuple[SetSchedule, ...] = ()
     """The [schedules](../schedules.md) of a new cluster. To change one later, use `raftbook instrument schedule`.
 
@@ -395,7 +401,7 @@ class Config(Struct, frozen=True, kw_only=True):
     def founding_commands_at(self, now_ns: int) -> tuple[Command, ...]:
         """The schedules get the offsets of their time zones from `now_ns` on."""
         schedules = [with_offsets(one, now_ns) for one in self.schedules]
-        return (*self.assets, *self.instruments, *schedules, *self.deposits, *self.keys)
+        return (*self.assets, *self.instruments, *self.questions, *schedules, *self.deposits, *self.keys)
 
     @property
     def founding_limits(self) -> tuple[SetAccountLimits, ...]:

@@ -32,6 +32,7 @@ from raftbook.cluster.config.checks import (
     check_nodes,
     check_raft,
     check_security,
+    symbols_of,
 )
 from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig
 from raftbook.cluster.config.schedules import schedules_of
@@ -46,12 +47,13 @@ _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
 _OPS: Final = {
     "assets": "add_asset",
     "instruments": "add_instrument",
+    "questions": "add_question",
     "deposits": "deposit",
     "keys": "create_key",
     "account_limits": "set_account_limits",
 }
 """Lists of tables that become commands: the `op` of each in JSON, which has the same fields."""
-FOUNDING: Final = ("assets", "instruments", "schedules", "deposits", "keys", "account_limits")
+FOUNDING: Final = ("assets", "instruments", "questions", "schedules", "deposits", "keys", "account_limits")
 """The lists of tables that only a new cluster uses."""
 
 _LISTS: Final = ("nodes", *FOUNDING)
@@ -102,7 +104,9 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     values["nodes"] = tuple(node for node, _ in nodes)
     values["security"] = with_paths_in(folder, security, security_table)
     values |= {name: tuple(command for command, _ in rows) for name, rows in founding.items()}
-    values["schedules"] = schedules_of(document.rows("schedules"), [one.symbol for one in values["instruments"]])
+    values["schedules"] = schedules_of(
+        document.rows("schedules"), symbols_of(values["instruments"], values["questions"])
+    )
     return Config(**values)
 
 

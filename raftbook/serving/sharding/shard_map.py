@@ -39,8 +39,8 @@ NAMING_AN_ORDER: Final = tuple(row.op for row in TABLE if row.route is Route.ORD
 OF_EVERY_SHARD: Final = tuple(row.op for row in TABLE if row.route is Route.ALL)
 OF_ONE_CLUSTER: Final = tuple(row.op for row in TABLE if row.route is Route.CLUSTER)
 ASK_A_NODE: Final = (
-    "each shard is a cluster with its own keys, nodes, balances, trade ids and questions; manage them at a node of the "
-    "shard"
+    "each shard is a cluster with its own keys, nodes and balances; manage them, and its questions, corrections and "
+    "dividends, at a node of the shard"
 )
 
 

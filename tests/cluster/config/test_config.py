@@ -344,7 +344,7 @@ def test_variables_win_over_the_file():
             "RAFTBOOK_NODES_ID",
             "n2",
             (
-                "nodes, assets, instruments, schedules, deposits, keys and account_limits "
+                "nodes, assets, instruments, questions, schedules, deposits, keys and account_limits "
                 "can only be set in the file; unset the variable"
             ),
         ),

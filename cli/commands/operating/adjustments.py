@@ -1,0 +1,169 @@
+"""`raftbook correct …`, `raftbook dividend` and `raftbook question …`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any, Final
+
+import typer
+
+from cli.commands.operating import consequences
+from cli.common import options
+from cli.common.access import Access, talk
+from cli.common.confirmation import Yes, ask_first, will_ask
+from cli.common.submission import op_of, submit_and_report, with_plain_numbers
+from cli.display.adjustments import ADJUSTMENTS, dry_run_view, questions_view
+from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.output import OutputFormat, print_result
+from cli.display.tables import FittingTable, Json
+from raftbook.vocabulary.commands import (
+    AddQuestion,
+    Command,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
+    PayDividend,
+    SettleQuestion,
+)
+
+app = typer.Typer()
+correct_app = typer.Typer(help="Take back a trade, enter another result, or list corrections.", no_args_is_help=True)
+question_app = typer.Typer(help="Add, settle and list questions with several answers.", no_args_is_help=True)
+
+_REASON: Final = "Why, in words that the traders can read."
+_WINNER: Final = "The answer that wins, such as ANN."
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
+Trade = Annotated[
+    Any, options.fields_of_command(CorrectTrade, "trade_id", explanation=_REASON, trade_id="The id of the trade.")
+]
+Result = Annotated[
+    Any, options.fields_of_command(CorrectQuestion, without=("question",), explanation=_REASON, winner=_WINNER)
+]
+Dividend = Annotated[
+    Any,
+    options.fields_of_command(
+        PayDividend,
+        *("asset", "amount", "paid_asset"),
+        without=("reference",),
+        asset="The asset whose holders are paid, such as GOLD.",
+        paid_asset="The asset in which they are paid, such as USD.",
+        from_account="The account that pays.",
+    ),
+]
+NewQuestion = Annotated[Any, options.fields_of_command(AddQuestion, "question", without=("answers",))]
+Winner = Annotated[Any, options.fields_of_command(SettleQuestion, "question", winner=_WINNER)]
+
+
+def _carry_out(
+    kind: type[Command], fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
+) -> None:
+    """A dry run exits with 1 if the command would be refused."""
+    if dry_run or will_ask(yes):
+        from raftbook.formats.json import KeptConditions, command_from_fields
+
+        fields = with_plain_numbers(fields, access)
+        command_from_fields(op_of(kind), fields, admit=KeptConditions())  # Its errors name the options.
+        tried: Json = talk(
+            access, lambda client: client.dry_run({**fields, "op": op_of(kind)}, consistency="linearizable")
+        )
+        if dry_run:
+            print_result(tried, output, dry_run_view)
+        if tried["outcome"] == "refused":
+            tell(f"it would be refused with {tried['reason']}: {tried['detail']}")
+            raise typer.Exit(ExitCode.FAILED)
+        if dry_run:
+            return
+        if tried["outcome"] == "possible":
+            ask_first(partial(consequences.of_adjusting, tried), access, yes=yes)
+    submit_and_report(kind, fields, access=access, output=output)
+
+
+@correct_app.command()
+@options.grouped
+def trade(
+    *, fields: Trade, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
+) -> None:
+    """Takes a trade back. Both sides get back what they gave, and their fees. Their orders stay as they are."""
+    _carry_out(CorrectTrade, fields, access, output, dry_run=dry_run, yes=yes)
+
+
+@correct_app.command()
+@options.grouped
+def settlement(
+    *,
+    name: str = typer.Argument(metavar="SYMBOL", help="The contract, or the name of the question."),
+    fields: Result,
+    price: str | None = options.text("--price", "PRICE", "The result of a contract.", parser=options.amount("price")),
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Enters another result, up to 30 days after a settlement. Each position gets or pays the difference."""
+    if [price, fields["winner"], fields["void"]].count(None) != 2:
+        raise WrongUsageError("give exactly one of --price for a contract, and --winner and --void for a question")
+    if price is None:
+        fields = {"question": name, **fields}
+    else:
+        fields = {"symbol": name, "price": price, **{one: fields[one] for one in ("explanation", "valid_for_s")}}
+    _carry_out(
+        CorrectQuestion if price is None else CorrectSettlement, fields, access, output, dry_run=dry_run, yes=yes
+    )
+
+
+@correct_app.command("list")
+@options.grouped
+def list_adjustments(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+    """Lists all corrections and dividends, oldest first."""
+    found = talk(access, lambda client: client.adjustments(**read._asdict()))
+    print_result(found, output, partial(FittingTable, "corrections and dividends", ADJUSTMENTS))
+
+
+@app.command()
+@options.grouped
+def dividend(
+    *,
+    fields: Dividend,
+    reference: str = options.text(
+        "--reference", "REFERENCE", "Your id for it, such as 2027-q1. It is paid only once.", default=...
+    ),
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Pays each account an amount for each unit of an asset that it has. A negative balance pays."""
+    if not reference:
+        raise WrongUsageError("--reference is empty; give an id for this dividend, such as 2027-q1")
+    _carry_out(PayDividend, {**fields, "reference": reference}, access, output, dry_run=dry_run, yes=yes)
+
+
+@question_app.command()
+@options.grouped
+def add(
+    *,
+    fields: NewQuestion,
+    answers: list[str] = options.text("--answer", "NAME", "An answer, such as ANN. Give two or more.", default=...),
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Adds a question. Each answer is a contract from 0 to 1, with the symbol QUESTION-ANSWER."""
+    submit_and_report(AddQuestion, {**fields, "answers": list(answers)}, access=access, output=output)
+
+
+@question_app.command()
+@options.grouped
+def settle(
+    *, fields: Winner, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
+) -> None:
+    """Ends the trading in all answers, and settles them in one step. The winner gets 1, and the others 0."""
+    if (fields["winner"] is None) == (fields["void"] is None):
+        raise WrongUsageError("give either --winner or --void")
+    _carry_out(SettleQuestion, fields, access, output, dry_run=dry_run, yes=yes)
+
+
+@question_app.command("list")
+@options.grouped
+def list_questions(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+    """Lists the questions, with the prices and the results of their answers."""
+    print_result(talk(access, lambda client: client.questions(**read._asdict())), output, questions_view)

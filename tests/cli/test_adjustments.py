@@ -1,0 +1,69 @@
+"""Corrections, dividends and questions at the command line."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.cli.test_questions import QUESTION, terminal  # noqa: F401 (a fixture)
+from tests.support.contracts import CONTRACTS, RACE, trade
+
+TRADED = (*CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))
+STEPS = (
+    ("correct trade 2 --reason typo", "alice bought 10 RAIN at 0.70 from bob", "alice gets 7.00 USD (trade correction"),
+    ("question settle RACE --winner BEN", "bob gets 100.00 USD", "instrument settled RACE-BEN @ 1.00"),
+    ("correct settlement RACE --winner ANN --reason recount", "bob pays 100.00 USD", "RACE is won by ANN"),
+    ("correct settlement RACE --void --reason rain", "RACE-ANN is settled at 0.34", "RACE is void"),
+    ("correct settlement POWER --price -20 --reason meter", "No money moves", "POWER settled at -20.00 instead of 5"),
+    ("dividend USD 0.01 USD --from bob --reference q1", "alice gets 100.04 USD", "(dividend, q1 on USD)"),
+)
+
+
+@pytest.fixture
+def run(terminal):  # noqa: F811
+    settled = (
+        {"op": "set_status", "symbol": "POWER", "status": "ended"},
+        {"op": "settle", "symbol": "POWER", "price": 5},
+    )
+    with terminal(*TRADED, *settled) as (run, _):
+        yield run
+
+
+def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
+    for line, asked, done in STEPS:
+        assert json.loads(run(f"{line} --dry-run").stdout)["outcome"] == "possible"
+        assert "nothing has changed" in run(f"{line} --dry-run -o table").stdout
+        declined = run(line, "no\n")
+        assert (declined.exit_code, asked in declined.stderr.partition(QUESTION)[0]) == (1, True), declined.stderr
+        assert done in " ".join(run(f"{line} -o table", "yes\n").stdout.split())
+        again = run(f"{line} -o table")
+        assert (again.exit_code, "duplicate" in again.stdout) == (0, True)
+    assert "recount" in run("correct list -o table").stdout
+    assert "RACE, void: Who wins?" in run("question list -o table").stdout
+
+
+def test_mistakes_are_told_in_the_words_of_the_command_line(run):
+    for line, code, words in (
+        ("correct trade 9 --reason x", 1, "the latest trade has the id 2"),
+        ("correct trade 9 --reason x --yes", 1, "the latest trade has the id 2"),
+        ("correct trade 1 --reason ''", 2, "--reason"),
+        ("correct settlement RACE --reason x", 2, "exactly one of --price"),
+        ("correct settlement RACE --price 1 --reason x --yes", 1, "For a question, give --winner or --void"),
+        ("correct settlement RAIN --winner ANN --reason x --yes", 1, "`raftbook question list`"),
+        ("question settle RACE --winner DAN", 1, "its answers are ANN, BEN, CAT"),
+        ("question add CUP --title x --answer A --quote-asset USD", 1, "two or more answers"),
+        ("dividend USD 10 USD --from bob --reference r --dry-run", 1, "bob lacks"),
+        ("instrument settle RACE-ANN --price 1", 1, "raftbook question settle"),
+        ("instrument settle RACE-ANN --price 1 --yes", 1, "raftbook question settle"),
+    ):
+        result = run(line)
+        assert (result.exit_code, words in result.output) == (code, True), result.output
+        assert "instrument halt" not in result.output
+
+
+def test_a_limit_on_positions_is_set_and_shown(run):
+    assert "max_position 5" in run("instrument limits RAIN --max-position 5 -o table").stdout
+    spec = "X,price_decimals=0,quantity_decimals=0,quote_asset=USD,floor_price=0,cap_price=9"
+    assert run(f"instrument add {spec} --max-position 7").exit_code == 0
+    assert json.loads(run("instruments").stdout)[-1]["max_position"] == "7"

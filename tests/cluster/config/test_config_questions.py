@@ -1,0 +1,49 @@
+"""The `[[questions]]` of a configuration."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.cluster.config.checks import other_than_configured
+from raftbook.cluster.config.cluster_file import dumps, parse_config
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import ConfigError
+from raftbook.vocabulary.commands import Entry, Run
+from raftbook.vocabulary.types import NEWEST_LEVEL
+
+TEXT = """
+cluster = {name = "race"}
+nodes = [{id = "n1", peer_address = "127.0.0.1:7101", api_address = "127.0.0.1:8101"}]
+assets = [{asset = "USD", decimals = 2}, {asset = "GOLD", decimals = 0}]
+instruments = [{symbol = "ACME", price_decimals = 2, base_asset = "GOLD", quote_asset = "USD", max_position = 7}]
+questions = [{question = "RACE", title = "Who wins?", answers = ["ANN", "BEN"], quote_asset = "USD", max_position = 5}]
+schedules = [{symbols = ["RACE-ANN"], end_time = 2050-01-01T00:00:00Z}]
+"""
+
+
+def config_of(old="", new=""):
+    return parse_config(TEXT.replace(old, new), file="race.toml", environ={})
+
+
+def test_a_new_cluster_gets_its_questions():
+    config, exchange = config_of(), Exchange(feature_level=NEWEST_LEVEL)
+    exchange.apply(1, Entry(1, (Run("configuration", 1, config.founding_commands),)))
+    assert [one.max_position for one in exchange.instruments.values()] == [7, 5, 5]
+    assert exchange.schedule("RACE-ANN") is not None
+    assert parse_config(dumps(config), file="again.toml", environ={}) == config
+    assert other_than_configured(config, exchange) == {}
+    assert other_than_configured(config_of("Who wins", "Who loses"), exchange) == {"questions": ["RACE"]}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        (', "BEN"', "", "two or more answers"),
+        ('], quote_asset = "USD"', '], quote_asset = "EUR"', "EUR"),
+        ('"ACME"', '"RACE-BEN"', "RACE-BEN is in use"),
+        ("title =", "titel =", "titel"),
+    ],
+)
+def test_a_wrong_question_is_refused_with_its_place(old, new, words):
+    with pytest.raises(ConfigError, match=rf"race.toml: \[\[questions\]\].*{words}"):
+        config_of(old, new)
