@@ -99,7 +99,7 @@ def test_what_cannot_be_routed_says_what_is_missing(command, reason):
         ({"op": "new", "symbol": "Z"}, 404, "unknown_symbol", "first add it to the shard map of the gateway"),
         ({"op": "cancel", "order_id": 1, "shard": "west"}, 404, "unknown_shard", "the shards are north, south"),
         ({"op": "create_key"}, 403, "not_across_shards", "at a node of the shard"),
-        ({"op": "add_node"}, 403, "not_across_shards", "its own keys, nodes, balances"),
+        ({"op": "add_node"}, 403, "not_across_shards", "its own keys, nodes and balances"),
     ],
 )
 def test_what_has_no_shard_is_a_problem(command, status, code, reason):
