@@ -254,6 +254,10 @@ class DatabaseError(RaftbookError):
     code = "database_unusable"
 
 
+class DatabaseRefusalError(DatabaseError):
+    """The database refuses a login or a write. That passes if the cause is a failover, and otherwise it lasts."""
+
+
 class DatabaseAwayError(RaftbookError):
     """The database does not answer just now. Its last transaction may have been committed."""
 

@@ -15,7 +15,6 @@ from statistics import mean, stdev
 from typing import Any, Final
 
 from raftbook.basics.child_processes import module_command
-from raftbook.serving.doors.v1.http.history import BURST_PAUSE_S
 from raftbook.vocabulary.types import Side
 from raftbook_bench.kit.load import Load, accounts_of, run_load, usage_of
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, limit, percentiles
@@ -136,7 +135,7 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
 
     A turn begins a while after its signal, since the node may still work on a request from before.
     """
-    turn_s, settle_s = bench.seconds / 5, bench.seconds / 10 * BURST_PAUSE_S
+    turn_s, settle_s = bench.seconds / 5, bench.seconds / 10
     running_s, round_s = turn_s + settle_s / 2, 2 * turn_s + 1.6 * settle_s
     unbroken = bench._replace(seconds=TURNS * round_s)
     load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))

@@ -78,7 +78,7 @@ class Database:
                 driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
                 for index in map(str.split, table.indexes):
                     driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
-            self._add_columns()
+            self._add_to_version_1()
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
         return position
 
@@ -86,15 +86,16 @@ class Database:
         """Converts the tables of version 1, unless another follower has just done so. It rewrites no row."""
         with self._driver.transaction():
             # This comes first, so that the follower of the earlier release has ended its write, and begins no other.
-            if self._driver.execute(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = 1 RETURNING 1"):
-                self._add_columns()
+            if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = 1"):
+                self._add_to_version_1()
 
-    def _add_columns(self) -> None:
+    def _add_to_version_1(self) -> None:
         for table, columns in ADDED.items():
             for column in columns:
                 kind = TABLES[table].columns[column]
                 default = " DEFAULT false" if kind == "flag" else ""
                 self._driver.execute(f'ALTER TABLE {table} ADD COLUMN "{column}" {self._driver.types[kind]}{default}')
+        self._driver.add_views()
 
     def settle_in(self) -> None:
         """Call this once the tables are known to be ours."""
@@ -127,9 +128,7 @@ class Database:
         assignments = ", ".join(f'"{name}" = ?' for name in Position._fields)
         condition = " AND ".join(f'"{name}" = ?' for name in Position._fields)
         with driver.transaction():
-            if not driver.execute(
-                f"UPDATE {POSITION} SET {assignments} WHERE {condition} RETURNING 1", [*after, *before]
-            ):
+            if not driver.update(f"UPDATE {POSITION} SET {assignments} WHERE {condition}", [*after, *before]):
                 return False
             if GAPS in rows:
                 driver.execute(f"DELETE FROM {BALANCES}")  # Anything may have happened to them in the gap.

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import re
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -10,20 +12,60 @@ from typing import Any, Final, Protocol
 
 from cli.display.errors import WrongUsageError, tell
 from cli.display.spreadsheet import Kind
-from cli.follow.tables import Row
-from raftbook.errors import DatabaseAwayError, DatabaseError
+from cli.follow.tables import TABLES, Row
+from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError, RaftbookError
 
 _LOCK_S: Final = 30
 _MOST_NAME_BYTES: Final = 63
-_SEE_LOG: Final = "the log of the server may say more"
+_CHECK_LOGIN: Final = "check TARGET, that the server runs, and the password in PGPASSWORD or ~/.pgpass"
 _CHECK_RIGHTS: Final = "give a --schema that the user owns, or a new one if it has CREATE on the database"
-_ADVICE: Final = {
-    "": "check TARGET, that the server runs, and the password in PGPASSWORD or ~/.pgpass",
-    "23": "remove the rows or constraints that others have added, and let their columns allow null",
-    "42": _CHECK_RIGHTS,
-    "3F": _CHECK_RIGHTS,
+_CHECK_ADDITIONS: Final = "remove the rows or constraints that others have added, and let their columns allow null"
+_CHECK_FILE: Final = "check the file and its folder, or name another one"
+
+_OLDEST_SQLITE: Final = (3, 24, 0)
+"""The first one with ON CONFLICT DO UPDATE."""
+_SQLITE_AWAY: Final = ("BUSY", "LOCKED", "PROTOCOL", "FULL")
+_SQLITE_ADVICE: Final = {
+    "CANTOPEN": _CHECK_FILE,
+    "NOTADB": _CHECK_FILE,
+    "READONLY": "this user must be able to write the file and its folder",
+    "IOERR": "check that the disk has room, and that the file is not on a network drive",
+    "CORRUPT": "restore the file, or name another one",
+    "CONSTRAINT": _CHECK_ADDITIONS,
 }
-"""What to do, by the first two characters of the SQLSTATE. A failed connection has an empty SQLSTATE."""
+_IN_VIEWS: Final[Mapping[Kind, str]] = {
+    "decimal": 'CAST("{}" AS REAL)',  # With NUMERIC, 10.00 / 4 would be 2.
+    # The form of datetime(). It is cut to milliseconds, since SQLite's functions would round up, even to the next day.
+    "time": """replace(replace(substr("{}", 1, 23), 'T', ' '), '.000', '')""",
+}
+
+_READ_ONLY: Final = "25006"
+_OF_A_POOLER: Final = "08P01"
+"""PgBouncer has this SQLSTATE for all its errors, also if the server refuses its login."""
+_AWAY: Final = ("08", "25P03", "40", "53", "55006", "55P03", "57P")
+"""How SQLSTATEs begin that pass by themselves: lost connections, deadlocks, lack of room, locks and shutdowns."""
+_REFUSALS: Final = {
+    _READ_ONLY: "the server is read-only; make it writable, or name the primary server in TARGET",
+    "25P04": "raise transaction_timeout for this user",
+    "57014": "raise statement_timeout for this user",
+}
+_ADVICE: Final = {
+    "22P05": "the encoding of the database lacks a character; move the copy to a database with ENCODING 'UTF8'",
+    "23": _CHECK_ADDITIONS,
+    "3F": _CHECK_RIGHTS,
+    "42501": _CHECK_RIGHTS,
+    "42P01": "restore the table, or give another --schema",
+    "42703": "restore the column, or give another --schema",
+    "": "the log of the server may say more",
+}
+"""What to do, by how the SQLSTATE begins."""
+_REFUSED_LOGIN: Final = re.compile(
+    "authentication failed|no password supplied|pg_hba.conf|not permitted|permission denied|does not exist"
+    "|no such (database|user)|certificate|read-only"
+)
+"""libpq gives no SQLSTATE for a failed connection. After any other text, the follower waits for the server."""
+_OF_THE_USER: Final = ("role", "search_path", "statement_timeout", "lock_timeout", "default_transaction_read_only")
+"""Settings that another program may have changed in a pooled session. Each transaction uses their defaults."""
 _CREATION_LOCK: Final = int.from_bytes(b"raftbook")
 
 
@@ -40,6 +82,9 @@ class Driver(Protocol):
         """Connects if necessary. Raises DatabaseAwayError if waiting may help, and otherwise DatabaseError."""
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]: ...
+    def update(self, sql: str, parameters: Sequence[object] = ()) -> int:
+        """Returns the number of changed rows."""
+
     def execute_many(self, sql: str, rows: Sequence[Row]) -> None: ...
     def insert(self, table: str, columns: str, rows: Sequence[Row]) -> None: ...
     def columns_of(self, table: str) -> list[str]:
@@ -48,6 +93,9 @@ class Driver(Protocol):
     def begin_creation(self) -> None:
         """Waits for others who make the tables, and keeps them away until the transaction ends."""
 
+    def add_views(self) -> None:
+        """Called when the tables have all their columns."""
+
     def settle_in(self) -> None:
         """Called outside a transaction, once the tables are known to be ours."""
 
@@ -55,7 +103,7 @@ class Driver(Protocol):
 
 
 def driver_for(target: str, schema: str | None) -> Driver:
-    """Raises WrongUsageError. It does not repeat the target, which may have a password."""
+    """Raises WrongUsageError or DatabaseError. It does not repeat the target, which may have a password."""
     if target.startswith(("postgresql://", "postgres://")):
         return Postgres(target, schema)
     if "://" in target or not target.endswith((".sqlite", ".db")):
@@ -78,6 +126,11 @@ class Sqlite:
     }
 
     def __init__(self, file: Path) -> None:
+        if sqlite3.sqlite_version_info < _OLDEST_SQLITE:
+            has, needs = (".".join(map(str, one)) for one in (sqlite3.sqlite_version_info, _OLDEST_SQLITE))
+            raise DatabaseError(
+                f"this Python has SQLite {has}, and a copy needs {needs}; use a newer Python, or PostgreSQL"
+            )
         self.name = str(file)
         self._connection: Any = None
 
@@ -90,12 +143,17 @@ class Sqlite:
                 self._connection.execute("BEGIN IMMEDIATE")
                 yield
         except sqlite3.Error as error:
-            if error.sqlite_errorname.startswith(("SQLITE_BUSY", "SQLITE_FULL")):
-                raise DatabaseAwayError(f"{self.name}: {error}") from error
-            raise DatabaseError(f"{self.name}: {error}; check the file and its folder, or name another one") from error
+            # Errors of Python's own module have no name.
+            kind, told = getattr(error, "sqlite_errorname", "_").split("_")[1], f"{self.name}: {error}"
+            if kind in _SQLITE_AWAY:
+                raise DatabaseAwayError(told) from error
+            raise DatabaseError(f"{told}; {_SQLITE_ADVICE[kind]}" if kind in _SQLITE_ADVICE else told) from error
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         return list(self._connection.execute(sql, parameters))
+
+    def update(self, sql: str, parameters: Sequence[object] = ()) -> int:
+        return int(self._connection.execute(sql, parameters).rowcount)
 
     def execute_many(self, sql: str, rows: Sequence[Row]) -> None:
         self._connection.executemany(sql, rows)
@@ -109,6 +167,18 @@ class Sqlite:
     def begin_creation(self) -> None:
         """Each transaction locks the whole file."""
 
+    def add_views(self) -> None:
+        """SQLite compares the exact text of numbers and times letter by letter. The views compare their values."""
+        for table, (kinds, *_) in TABLES.items():
+            if _IN_VIEWS.keys().isdisjoint(kinds.values()):
+                continue
+            view = f"{table}_numeric"
+            if self.columns_of(view):
+                raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
+            names = [name for name in self.columns_of(table) if name in kinds]
+            columns = ", ".join((_IN_VIEWS.get(kinds[name], '"{}"') + ' AS "{}"').format(name, name) for name in names)
+            self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
+
     def settle_in(self) -> None:
         """With a write-ahead log, readers and the follower do not wait for each other."""
         with contextlib.suppress(sqlite3.OperationalError):  # Another program has the file. The next start tries again.
@@ -120,6 +190,8 @@ class Sqlite:
 
 
 class Postgres:
+    """A pooler may run each transaction in another session. So nothing is set, locked or prepared beyond its end."""
+
     elsewhere = "give another --schema"
     types: Mapping[Kind, str] = {
         "integer": "bigint",
@@ -153,45 +225,78 @@ class Postgres:
             )
         if schema is not None and not 0 < len(schema.encode()) <= _MOST_NAME_BYTES:
             raise WrongUsageError(f"--schema: a name has 1 to {_MOST_NAME_BYTES} bytes")
+        if schema == "$user":
+            raise WrongUsageError("--schema: $user has a special meaning in PostgreSQL; give the name of the schema")
         if "password" in settings:
             tell("other users of this machine can see a password on the command line; use PGPASSWORD or ~/.pgpass")
         self.name = "PostgreSQL" if schema is None else f"the schema {schema}"
         self._psycopg, self._url, self._schema = psycopg, url, schema
         self._connection: Any = None
         self._has_connected = False
+        self._is_named = "PGAPPNAME" in os.environ or any(key.endswith("application_name") for key in settings)
 
     def _connect(self) -> None:
-        """A follower that hangs loses its lock, and one whose server has vanished notices it."""
-        patience = {"connect_timeout": 10, "keepalives_idle": 10, "tcp_user_timeout": _LOCK_S * 1_000}
         given = self._psycopg.conninfo.conninfo_to_dict(self._url)
-        settings: dict[str, Any] = {"fallback_application_name": "raftbook", **patience, **given}
-        self._connection = self._psycopg.connect(**settings, autocommit=True)
-        self.execute(f"SET idle_in_transaction_session_timeout = '{_LOCK_S}s'")
-        self.execute("SET default_transaction_isolation = 'read committed'")
-        # Only one schema is searched, so that no table of another one is taken for ours.
-        self._schema = self._schema or self.execute("SELECT current_schema()")[0][0] or "public"
-        self.execute("SELECT set_config('search_path', quote_ident(?), false)", [self._schema])
+        # With these times, the follower notices that its server has vanished.
+        settings: dict[str, Any] = {"keepalives_idle": 10, "tcp_user_timeout": _LOCK_S * 1_000}
+        settings["connect_timeout"] = os.environ.get("PGCONNECT_TIMEOUT", "10")
+        if "," in str(given.get("host", os.environ.get("PGHOST"))):
+            settings["target_session_attrs"] = os.environ.get("PGTARGETSESSIONATTRS", "read-write")
+        # Without an encoding, psycopg returns the text of a database in SQL_ASCII as bytes.
+        settings |= {**given, "client_encoding": "UTF8"}
+        self._connection = self._psycopg.connect(**settings, autocommit=True, prepare_threshold=None)
+        self._connection.isolation_level = self._psycopg.IsolationLevel.READ_COMMITTED
+        self._connection.read_only = False
         self._has_connected = True
+
+    def _set_up_transaction(self) -> None:
+        """A follower that hangs loses its locks. A database that its owner has made read-only stays so."""
+        defaults = "".join(f"SET LOCAL {name} TO DEFAULT; " for name in _OF_THE_USER)
+        # A pooler would pass a name of the connection on to programs that have none.
+        name = "" if self._is_named else "SET LOCAL application_name = raftbook; "
+        self.execute(f"{defaults}{name}SET LOCAL idle_in_transaction_session_timeout = '{_LOCK_S}s'")
+        self._schema = self._schema or self.execute("SELECT current_schema()")[0][0] or "public"
+        # No table of another schema may be taken for ours. Temporary tables would come first if they were not named.
+        self.execute(
+            "SELECT set_config('search_path', quote_ident(?) || ', pg_temp', true), "
+            "set_config('transaction_read_only', current_setting('default_transaction_read_only'), true)",
+            [self._schema],
+        )
 
     @contextlib.contextmanager
     def transaction(self) -> Iterator[None]:
+        has_begun = False
         try:
             if self._connection is None:
                 self._connect()
             with self._connection.transaction():
+                has_begun = True
+                self._set_up_transaction()
                 yield
         except self._psycopg.Error as error:
-            lost = self._connection is None or self._connection.closed
-            self.close()
             told = f"PostgreSQL: {error.diag.message_primary or ' '.join(str(error).split())}".rstrip(".")
-            is_read_only = isinstance(error, self._psycopg.errors.ReadOnlySqlTransaction)
-            if self._has_connected and (lost or is_read_only or isinstance(error, self._psycopg.OperationalError)):
-                raise DatabaseAwayError(told) from None
-            raise DatabaseError(f"{told}; {_ADVICE.get((error.sqlstate or '')[:2], _SEE_LOG)}") from None
+            is_standby = not has_begun and isinstance(error, self._psycopg.errors.FeatureNotSupported)
+            failure = self._failure(told, _READ_ONLY if is_standby else error.sqlstate or "")
+            self.close()
+            raise failure from None
+
+    def _failure(self, told: str, state: str) -> RaftbookError:
+        if self._connection is None or state == _OF_A_POOLER:
+            if self._has_connected and not _REFUSED_LOGIN.search(told):
+                return DatabaseAwayError(told)
+            return DatabaseRefusalError(f"{told}; {_REFUSALS[_READ_ONLY] if 'read-only' in told else _CHECK_LOGIN}")
+        if state in _REFUSALS:
+            return DatabaseRefusalError(f"{told}; {_REFUSALS[state]}")
+        if self._connection.closed or state.startswith(_AWAY):
+            return DatabaseAwayError(told)
+        return DatabaseError(f"{told}; {next(text for start, text in _ADVICE.items() if state.startswith(start))}")
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         cursor = self._connection.execute(sql.replace("?", "%s"), parameters or None)
         return list(cursor) if cursor.description else []
+
+    def update(self, sql: str, parameters: Sequence[object] = ()) -> int:
+        return int(self._connection.execute(sql.replace("?", "%s"), parameters or None).rowcount)
 
     def execute_many(self, sql: str, rows: Sequence[Row]) -> None:
         self._connection.cursor().executemany(sql.replace("?", "%s"), rows)
@@ -202,14 +307,21 @@ class Postgres:
                 copy.write_row(row)
 
     def columns_of(self, table: str) -> list[str]:
-        sql = "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(?) AND attnum > 0 AND NOT attisdropped"
-        return [name for (name,) in self.execute(sql, [table])]
+        """Fails if the user may not use the schema. The search path would skip it without a word."""
+        sql = (
+            "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?) || '.' || ?) "
+            "AND attnum > 0 AND NOT attisdropped"
+        )
+        return [name for (name,) in self.execute(sql, [self._schema, table])]
 
     def begin_creation(self) -> None:
         self.execute("SELECT pg_advisory_xact_lock(?)", [_CREATION_LOCK])
         if not self.execute("SELECT 1 FROM pg_namespace WHERE nspname = ?", [self._schema]):
             sql = self._psycopg.sql
             self._connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(str(self._schema))))
+
+    def add_views(self) -> None:
+        """The tables have real numbers and times, so they need no views."""
 
     def settle_in(self) -> None:
         """There is nothing to set."""

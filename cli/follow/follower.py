@@ -16,13 +16,20 @@ from cli.follow.tables import EXACT, GAPS, VERSION, Holding, Position, holdings_
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.answers import Answer
 from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
-from raftbook.errors import DatabaseAwayError, NotReadyError, ProblemError, RaftbookError, WrongHistoryError
+from raftbook.errors import (
+    DatabaseAwayError,
+    DatabaseRefusalError,
+    NotReadyError,
+    ProblemError,
+    RaftbookError,
+    WrongHistoryError,
+)
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
 
 POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
 PATIENCE_S: Final = 60.0
-"""With `--once`, the follower gives up after failures for so long."""
+"""The follower gives up if the database refuses it for so long. With `--once`, this holds for all failures."""
 _WAIT_S: Final = 5.0
 _MOST_BALANCES: Final = 200_000
 
@@ -47,6 +54,7 @@ class Follower:
         """What the cluster had at the start."""
         self._balances: dict[Holding, Decimal | None] = {}
         self._failing_since: float | None = None
+        self._refused_since: float | None = None
 
     async def run(self) -> Position:
         """Raises a RaftbookError for a failure that waiting does not mend, and for any at the start."""
@@ -62,13 +70,21 @@ class Follower:
                 if isinstance(error, ProblemError) and error.code == "other_history":
                     raise self._restored() from error
                 if self._failing_since is None:
-                    self._failing_since, told = time.monotonic(), ""
-                is_hopeless = self._is_once and time.monotonic() - self._failing_since > PATIENCE_S
-                if self._committed_index is None or is_hopeless or not _may_pass(error):
+                    told = ""
+                if self._committed_index is None or not _may_pass(error) or self._has_lasted(error):
                     raise
                 if told != (told := str(error)):
                     tell(f"{told}; trying again", "warning")
             await asyncio.sleep(RETRY_S)
+
+    def _has_lasted(self, error: RaftbookError) -> bool:
+        """Notes a failure, and returns whether to give up. An outage before a refusal does not count as refusal."""
+        now = time.monotonic()
+        if self._failing_since is None:
+            self._failing_since, self._refused_since = now, None
+        self._refused_since = (self._refused_since or now) if isinstance(error, DatabaseRefusalError) else None
+        since = self._failing_since if self._is_once else self._refused_since
+        return since is not None and now - since > PATIENCE_S
 
     async def _follow(self) -> Position:
         self._balances.clear()
@@ -236,4 +252,5 @@ def _resumes_at(answer: Answer) -> int:
 
 def _may_pass(error: RaftbookError) -> bool:
     is_of_proxy = isinstance(error, ProblemError) and error.status in (502, 504)
-    return is_of_proxy or isinstance(error, DatabaseAwayError | NotReadyError) or may_serve_later(error)
+    is_of_database = isinstance(error, DatabaseAwayError | DatabaseRefusalError)
+    return is_of_proxy or is_of_database or isinstance(error, NotReadyError) or may_serve_later(error)

@@ -22,7 +22,7 @@ ADDED: Final = {
     "settlements": ("corrected_price",),
     "ledger": ("adjustment_id", "explanation", "dividend_asset"),
 }
-"""The columns that version 1 lacks. They are the last ones of their tables."""
+"""The columns that version 1 lacks. They are the last ones of their tables. It lacks the views of SQLite too."""
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"

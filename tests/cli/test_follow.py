@@ -8,6 +8,7 @@ import json
 import re
 import sqlite3
 from contextlib import closing
+from functools import partial
 from types import SimpleNamespace
 
 import httpx
@@ -21,11 +22,10 @@ from cli.follow.lag import Lag
 from cli.main import app
 from raftbook.client import connect
 from raftbook.engine import CorrectSettlement, Number, PayDividend
-from raftbook.errors import DatabaseAwayError, DatabaseError
+from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
 from raftbook.security.signing import format_key
-from raftbook.serving.desk.pressure import Pressure
 from raftbook.serving.doors.v1.http import history
-from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
 from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
 from tests.cli.served_node import served_node
@@ -48,6 +48,8 @@ PAST = (
     {"op": "settle", "symbol": "RAIN", "price": "1"},
 )
 MORE = trade("SPOT", "12", "2")
+MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
+VOLUME, FEES, PROOF, LAST_HOUR = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)
 
 
 @pytest.fixture(autouse=True)
@@ -178,29 +180,86 @@ def test_lists_and_exports_show_corrections_and_dividends():
         assert (usd["balances"], usd["fees_earned"]) == (usd["net_deposits"], usd["fee_balances"])
 
 
-def test_in_a_burst_of_orders_a_copy_is_slowed_until_it_is_far_behind(file, monkeypatch):
-    pauses = []
+@pytest.mark.parametrize("is_converted", [False, True])
+def test_the_views_compare_numbers_and_times_by_their_values(file, is_converted):
+    def one(sql):
+        return run(file, f"SELECT {sql}")[0]
 
-    async def sleep(seconds):
-        pauses.append(seconds)
-
-    def stretch(**parameters):
-        return httpx.get(f"{url}/v1/history/rows", params=parameters, trust_env=False).json()
-
-    monkeypatch.setattr(history, "asyncio", SimpleNamespace(sleep=sleep))
-    monkeypatch.setattr(history, "BURST_ITEMS", 3)
-    with served_node(*MONEY, entry_takes_s=1) as url, connect(url) as client:
+    trades = [command for price in ("99.50", "100.25", "9.50") for command in trade("ACME", price, "1")]
+    with served_node(*PAST, *trades) as url:
         assert follow(url, file).exit_code == 0
-        cursor = stretch()["cursor"]
-        client.submit_many(PAST[len(MONEY) : -5])
-        assert (len(stretch(cursor=cursor)["trades"]), pauses) == (6, [])
-        monkeypatch.setattr(Pressure, "is_high", lambda *_: True)
-        assert (len(stretch(cursor=cursor, wait_s=0.9)["trades"]), pauses) == (0, [0.9])
+        if is_converted:
+            with closing(sqlite3.connect(file)) as database, database:
+                as_last_release(database)
+                database.execute("CREATE VIEW fills_numeric AS SELECT 1")
+            assert_refused(url, file, "adds the view fills_numeric .* rename yours")
+            run(file, "DROP VIEW fills_numeric")
+            assert follow(url, file).exit_code == 0
+    for table in ("trades", "fills", "orders", "transfers", "settlements", "ledger", "balances"):
+        names = [run(file, f"SELECT name FROM pragma_table_info('{name}')") for name in (table, f"{table}_numeric")]
+        assert names[0] == names[1]
+        assert one(f"count(*) FROM {table}") == one(f"count(*) FROM {table}_numeric")
+    assert run(file, LAST_HOUR.replace("'now'", "'2023-11-14 23:00:00'"))[0] == ("ACME", 9.5, 100.25, 3)
+    assert run(file, LAST_HOUR.replace("'now'", "'2023-11-14 23:30:00'")) == []
+    assert one("sum(price > 100), sum(price > '100') FROM trades_numeric") == (1, 1)
+    assert one("quantity / 2 FROM trades_numeric WHERE trade_id = 1") == (0.5,)
+    assert one("max(expire_time), max(stop_price) FROM orders_numeric") == (None, None)
+    for stored, second in (("23:59:59.999999", "23:59:59"), ("12:00:00.000000", "12:00:00")):
+        run(file, f"UPDATE trades SET timestamp = '2023-11-14T{stored}Z'")
+        assert one("datetime(timestamp, '+1 day') FROM trades_numeric") == (f"2023-11-15 {second}",)
+    assert one("timestamp = datetime('2023-11-14 12:00') FROM trades_numeric") == (1,)
+
+
+def test_an_old_sqlite_works_or_is_named(file, monkeypatch):
+    class WithoutReturning(sqlite3.Connection):
+        """RETURNING came with 3.35."""
+
+        def execute(self, sql, *parameters):
+            return super().execute(sql.replace("RETURNING", "UNKNOWN"), *parameters)
+
+    with served_node(*PAST) as url, monkeypatch.context() as patches:
+        patches.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=WithoutReturning))
         assert follow(url, file).exit_code == 0
-        assert compared(url, file)["trades"] == 6
-        assert set(pauses[1:]) == {history.BURST_PAUSE_S}
-        monkeypatch.setattr(history, "MOST_BEHIND_NS", 10**9)
-        assert len(stretch(cursor=cursor)["trades"]) == 6
+        patches.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
+        assert_refused(url, file, "this Python has SQLite 3.22.0, and a copy needs 3.24.0")
+
+
+@pytest.mark.parametrize(
+    ("sql", "words"),
+    [
+        (
+            "CREATE UNIQUE INDEX mine ON trades (quantity, symbol) WHERE trade_id > 7",
+            "UNIQUE .* remove the rows or constraints",
+        ),
+        ("CREATE TRIGGER mine AFTER INSERT ON trades BEGIN DELETE FROM gone; END", "no such table: main.gone$"),
+    ],
+)
+def test_an_error_of_sqlite_ends_it_with_its_cause(file, sql, words):
+    with served_node(*PAST) as url, connect(url) as client:
+        assert follow(url, file).exit_code == 0
+        run(file, sql)
+        client.submit_many([*trade("ACME", "5", "1"), *trade("ACME", "6", "1")])
+        assert_refused(url, file, words)
+
+
+def test_it_outlasts_an_outage_but_gives_up_after_a_minute_of_refusals(file, monkeypatch):
+    """Each attempt takes 25 s. The first two refusals are those of a failover."""
+    away, refusal, clock = DatabaseAwayError("away"), DatabaseRefusalError("read-only"), SimpleNamespace(now=1)
+    failures, write = [*[away] * 5, refusal, refusal, None, *[refusal] * 4], Database.write
+
+    def failing(*arguments):
+        clock.now += 25
+        if failure := failures.pop(0):
+            raise failure
+        return write(*arguments)
+
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
+    monkeypatch.setattr(follower, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(Database, "write", failing)
+    with served_node(*PAST) as url:
+        finished = CliRunner().invoke(app, ["history", "follow", str(file), "--url", url])
+    assert (finished.exit_code, failures) == (1, [])
+    assert finished.stderr.endswith("read-only\n")
 
 
 @pytest.mark.parametrize("is_committed", [False, True])
@@ -265,7 +324,7 @@ def test_a_key_for_some_accounts_copies_only_these(file):
     [
         ("DROP TABLE raftbook_position", "has a table trades that raftbook did not make; name another file"),
         ("DROP TABLE fills", "lacks the table fills"),
-        ("ALTER TABLE fills DROP COLUMN fee", "lacks the column fee of the table fills"),
+        ("ALTER TABLE fills RENAME COLUMN fee TO cost", "lacks the column fee of the table fills"),
         ("UPDATE raftbook_position SET version = 1", "adds the column corrected to trades .* rename yours"),
         ("DELETE FROM raftbook_position", "has 0 rows"),
         ("UPDATE raftbook_position SET version = 3", "have version 3.* use the release that made them"),

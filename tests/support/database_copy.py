@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections import Counter
 from decimal import Decimal
 
@@ -25,6 +26,9 @@ def _exact(what, rows):
 
 def as_last_release(database):
     """Makes the copy one of version 1, which release 0.4.0 wrote."""
+    if isinstance(database, sqlite3.Connection):
+        for (view,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'view'").fetchall():
+            database.execute(f"DROP VIEW {view}")
     for table, column in (
         *(("trades", "corrected"), ("fills", "corrected"), ("settlements", "corrected_price")),
         *(("ledger", "adjustment_id"), ("ledger", "explanation"), ("ledger", "dividend_asset")),

@@ -1,4 +1,4 @@
-"""A real PostgreSQL in a temporary folder, on loopback, which wants a password."""
+"""A real PostgreSQL in a temporary folder, on loopback, which wants a password. It can have a real PgBouncer."""
 
 from __future__ import annotations
 
@@ -9,15 +9,19 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from raftbook.trials.processes.local_cluster import free_ports
+from tests.support.waiting import block_until
 
 PASSWORD = "never-in-a-log"
 _USER = {"user": "nobody"} if os.geteuid() == 0 else {}
 """PostgreSQL refuses to run as root."""
 _INITDB = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 NEEDS_POSTGRES = pytest.mark.skipif(_INITDB is None, reason="needs PostgreSQL (Debian: postgresql)")
+_PGBOUNCER = shutil.which("pgbouncer") or shutil.which("/usr/sbin/pgbouncer")
+NEEDS_PGBOUNCER = pytest.mark.skipif(_PGBOUNCER is None, reason="needs PgBouncer (Debian: pgbouncer)")
 
 
 class Postgres:
@@ -40,6 +44,30 @@ class Postgres:
     def kill(self) -> None:
         """All its processes end at once. The next start recovers from the write-ahead log."""
         self._run("pg_ctl", "stop", "--mode=immediate", check=False)
+
+    def restart_as_standby(self) -> None:
+        self.kill()
+        (self._folder / "data/standby.signal").touch()
+        self.start()
+
+    @contextmanager
+    def pooler(self):
+        """Yields the URL of a pooler in transaction mode. All its clients share one session."""
+        assert _PGBOUNCER, "mark this test with NEEDS_PGBOUNCER"
+        (port,) = free_ports(1)
+        (self._folder / "users").write_text(f'"raftbook" "{PASSWORD}"\n')
+        (self._folder / "pooler.ini").write_text(
+            f"[databases]\n* = host=127.0.0.1 port={self.port}\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+            "auth_type = scram-sha-256\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 1\n"
+        )
+        url = self.url.replace(f":{self.port}/", f":{port}/")
+        with subprocess.Popen([_PGBOUNCER, "--quiet", "pooler.ini"], cwd=self._folder, **_USER) as process:
+            try:
+                block_until(lambda: psycopg.connect(url), ignoring=psycopg.OperationalError).close()
+                yield url
+            finally:
+                process.kill()
 
 
 @contextmanager

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import subprocess
 from collections import Counter
 from decimal import Decimal
@@ -12,15 +11,20 @@ from decimal import Decimal
 import psycopg
 import pytest
 
+from cli.display.errors import WrongUsageError
+from cli.follow.drivers import Postgres
 from raftbook.client import connect
-from raftbook.trials.processes.local_cluster import ACME, PROJECT_FOLDER
+from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
+from raftbook.serving.doors.v1.http import history
+from raftbook.trials.processes.local_cluster import ACME
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 from tests.cli import test_follow as in_process
 from tests.cli.served_node import served_node
+from tests.cli.test_follow import FEES, PROOF, VOLUME
 from tests.support.contracts import trade
 from tests.support.database_copy import as_last_release, assert_equals_exports
-from tests.support.postgres import NEEDS_POSTGRES, PASSWORD, postgres
+from tests.support.postgres import NEEDS_PGBOUNCER, NEEDS_POSTGRES, PASSWORD, postgres
 from tests.support.waiting import until
 from tests.system.clients import Clients, accounts_of
 from tests.system.raftbook_command import command_of, environment, raftbook
@@ -28,8 +32,6 @@ from tests.system.system_cluster import DEADLINE_S
 
 pytestmark = [pytest.mark.system, NEEDS_POSTGRES]
 
-MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
-VOLUME, FEES, PROOF = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)
 MARKET = {
     "assets": [AddAsset("COIN", 0), AddAsset("USD", 2)],
     "instruments": [ACME._replace(base_asset="COIN", quote_asset="USD", taker_fee=Number(1, 1), fee_account="venue")],
@@ -158,3 +160,73 @@ def assert_an_earlier_copy_is_converted(server):
         assert database.execute("SELECT corrected_price FROM settlements").fetchall() == [(Decimal("0.9"),)] * 2
         assert database.execute(VOLUME.replace("now()", "'2023-11-14'")).fetchall()[-1][:2] == ("SPOT", 5)
         assert database.execute(PROOF).fetchall() == []
+
+
+SESSION = (
+    "SELECT pg_backend_pid(), current_user, (SELECT count(*) FROM pg_prepared_statements), "
+    "(SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'), "
+    "(SELECT json_object_agg(name, setting) FROM pg_settings)"
+)
+LEFT_BY_OTHERS = (
+    "CREATE SCHEMA shop; CREATE TEMP TABLE orders (pizza text); SET search_path = shop; CREATE ROLE guest; "
+    "SET ROLE guest; SET default_transaction_read_only = on; SET default_transaction_isolation = serializable"
+)
+
+
+@NEEDS_PGBOUNCER
+def test_behind_a_pooler_it_leaves_nothing_in_a_session_and_depends_on_nothing(monkeypatch):
+    """The database is in SQL_ASCII, as initdb makes it without a locale."""
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 3)
+    with postgres() as server, server.pooler() as pooler, served_node(*in_process.PAST) as url:
+        with opened(server) as database:
+            database.execute("CREATE DATABASE plain ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0")
+        target = pooler.removesuffix("postgres") + "plain"
+        with psycopg.connect(target, autocommit=True, prepare_threshold=None) as other:
+            for schema, more in (('"Our Venue"', ("--schema", SCHEMA)), ("public", ())):
+                before = other.execute(SESSION).fetchall()
+                for _ in range(2):
+                    finished = in_process.follow(url, target, *more)
+                    assert finished.exit_code == 0, finished.stderr
+                assert other.execute(SESSION).fetchall() == before
+                other.execute("RESET ROLE")
+                assert other.execute(f"SELECT count(*) FROM {schema}.orders").fetchone() == (9,)
+                if more:
+                    other.execute(LEFT_BY_OTHERS)
+
+
+def test_each_error_of_postgresql_is_waited_for_or_told_with_its_cause():
+    def attempt(sql):
+        with driver.transaction():
+            driver.columns_of("trades")
+            driver.execute(sql)
+
+    def fails(kind, words, sql="CREATE TABLE mine ()"):
+        with pytest.raises(kind, match=words) as raised:
+            attempt(sql)
+        assert type(raised.value) is kind
+
+    with postgres() as server, psycopg.connect(server.url, autocommit=True) as owner:
+        owner.execute(f"CREATE ROLE copier LOGIN PASSWORD '{PASSWORD}'; CREATE SCHEMA venue")
+        with contextlib.closing(Postgres(server.url.replace("raftbook:", "copier:"), "venue")) as driver:
+            fails(DatabaseError, "permission denied for schema venue; give a --schema that the user owns")
+            owner.execute("ALTER SCHEMA venue OWNER TO copier")
+            too_wide = "SELECT " + ", ".join("1" * 2_000)
+            fails(DatabaseError, "target lists can have at most", too_wide)
+            fails(DatabaseAwayError, "terminating connection", "SELECT pg_terminate_backend(pg_backend_pid())")
+            fails(
+                DatabaseRefusalError, "raise statement_timeout", "SET LOCAL statement_timeout = 1; SELECT pg_sleep(60)"
+            )
+            owner.execute("ALTER ROLE copier SET default_transaction_read_only = on")
+            fails(DatabaseRefusalError, "the server is read-only")
+            owner.execute("ALTER ROLE copier RESET ALL; ALTER ROLE copier CONNECTION LIMIT 0")
+            fails(DatabaseAwayError, "too many connections")
+            owner.execute("ALTER ROLE copier CONNECTION LIMIT -1 PASSWORD 'rotated'")
+            fails(DatabaseRefusalError, "password authentication failed")
+        with pytest.raises(WrongUsageError, match="give the name of the schema"):
+            Postgres(server.url, "$user")
+        server.restart_as_standby()
+        with contextlib.closing(Postgres(server.url, None)) as driver:
+            fails(DatabaseRefusalError, "during recovery; the server is read-only")
+        address = f"127.0.0.1:{server.port}"
+        with contextlib.closing(Postgres(server.url.replace(address, f"{address},{address}"), None)) as driver:
+            fails(DatabaseRefusalError, "session is read-only.* name the primary")

@@ -8,6 +8,5 @@ entry            how commands enter the node: joining, draining, deadlines
 disclosure       what a caller may see of a report; report_warnings and order_warnings add what was perhaps not meant
 reads            what a door may read; it asks raftbook.queries about the state
 order_pasts      what happened to orders, from the history; list_pasts: the same for lists
-pressure         whether a burst of orders needs the processors
 feeds/           sends the feeds to connections
 """

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Literal
@@ -17,7 +16,7 @@ from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import all_corrected, is_corrected, result_of
-from raftbook.queries.venue import assets_of, instruments_of, progress_of
+from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
@@ -39,7 +38,6 @@ from raftbook.records.history.questions import (
 )
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
-from raftbook.serving.desk.pressure import Pressure, usage_now
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
@@ -94,11 +92,6 @@ _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum f
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
 OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
 STRETCH_ITEMS: Final = 4_096
-BURST_ITEMS: Final = 128
-BURST_PAUSE_S: Final = 1.0
-"""In a burst of orders, the node waits this long and returns at most BURST_ITEMS."""
-MOST_BEHIND_NS: Final = 600 * 10**9
-"""A copy that is further behind is not slowed. Otherwise a lasting load could make it miss rows."""
 _TAG: Final = "History"
 _What = Literal["trades", "fills", "orders", "transfers", "settlements"]
 
@@ -194,10 +187,6 @@ def _corrections_of(stretch: Stretch, reads: Reads, *, wants_all: bool) -> Json:
 
 
 class HistoryHandlers(Handlers):
-    def __init__(self, desk: NodeDesk) -> None:
-        super().__init__(desk)
-        self._pressure = Pressure()
-
     @read_endpoint(
         "/v1/fills", list[documents.Fill], query=(ACCOUNT, SYMBOL, _ORDER_ID, *PAGE), tag=_TAG, headers=HEADERS
     )
@@ -279,23 +268,15 @@ class HistoryHandlers(Handlers):
         A stretch has at most 4,096 trades, ended orders, transfers and settlements together. A trade is in the same
         stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
         A node refuses the cursor of a history that is not its own, such as that of a cluster before a restore.
-
-        While a burst of orders needs the node's processors, it answers up to a second later, with a stretch of 128.
-        It does not do so for a cursor that is over ten minutes behind.
         """
         caller, reads = caller_of(request.scope), self._reads
         accounts = caller.accounts_for(None)
         first, passed, *last = map(int, (query["cursor"] or "1-0-0-0").split("-"))
         if first == 0:
             malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
-        progress, latest, most_items = progress_of(reads.state), Place(*last), STRETCH_ITEMS
-        is_in_burst = self._pressure.is_high(usage_now(progress.submissions))
-        if is_in_burst and progress.time - latest.timestamp < MOST_BEHIND_NS:
-            most_items = BURST_ITEMS
-            await asyncio.sleep(min(BURST_PAUSE_S, query["wait_s"]))
         log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
         instruments, assets = instruments_of(reads.state), assets_of(reads.state)
-        question = FindStretch((first, passed), latest, log_index, accounts, instruments, assets, most_items)
+        question = FindStretch((first, passed), Place(*last), log_index, accounts, instruments, assets, STRETCH_ITEMS)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
         if stretch.last is None:
             detail = "the rows before this cursor are not those of this cluster; begin again without a cursor"
