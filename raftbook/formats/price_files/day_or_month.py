@@ -1,15 +1,47 @@
-"""Decides from a whole column whether a date such as 01/02/2024 begins with the day or with the month."""
+"""Decides from a whole column whether a date such as 01/02/2024 begins with the day, the month or the year."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import date
+from datetime import date, timedelta
 from itertools import groupby, pairwise
 from typing import Final
 
 _MONTHS: Final = 12
 _FRIDAY: Final = 4
 _WEEKEND_STEP_DAYS: Final = 3
+_SHORTER: Final = 10
+"""If days are taken for years, a file seems at least this many times longer."""
+
+
+def full_year(year: int) -> int:
+    return year + (2000 if year < 69 else 1900)
+
+
+def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
+    """Takes the three numbers of dates such as 24-03-12. Returns None if the year can stand at either end."""
+    numbers = [one for one, _ in groupby(dates)]
+    first = _sorted_days(numbers)
+    readings = (_sorted_days([(c, b, a) for a, b, c in numbers]), _sorted_days([(c, a, b) for a, b, c in numbers]))
+    last = [days for days in readings if days]
+    if not first or not last:
+        return bool(first)
+    if any(_SHORTER * (first[-1] - first[0]) >= days[-1] - days[0] for days in last):
+        return False
+    # With the year last, there is a row only every year. Such files have the last day of a month, or the first one.
+    if any(all((day + timedelta(1)).day == 1 or day.day == day.month == 1 for day in days) for days in last):
+        return False
+    is_yearly = any(all(day.day == 1 for day in days) for days in last)
+    return True if _is_gapless(first, is_intraday=False) and not is_yearly else None
+
+
+def _sorted_days(dates: Sequence[tuple[int, ...]]) -> list[date]:
+    """Takes year, month and day. Empty if one is not a date, or if they are neither rising nor falling."""
+    try:
+        days = [date(full_year(year), month, day) for year, month, day in dates]
+    except ValueError:
+        return []
+    return sorted(days) if sorted(days) in (days, days[::-1]) else []
 
 
 def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:

@@ -8,15 +8,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from math import isfinite
 from typing import Any, Final
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from anyascii import anyascii
 
 from raftbook.formats.json.typed.typed_numbers import read_number, split_units
 from raftbook.formats.price_files.batches import shown, text_of
-from raftbook.formats.price_files.day_or_month import has_day_first
+from raftbook.formats.price_files.day_or_month import full_year, has_day_first, has_year_first
 
 _EARLIEST_S: Final = 3e8
 """In 1979. Below it, 202105191200 could be milliseconds."""
@@ -38,25 +39,71 @@ _NUMBER: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
 _COMPACT: Final = re.compile(r"((?:19|20)[0-9]{6})([0-9]{4}|[0-9]{6})?(?:\.0)?")
 _YEAR: Final = r"(?P<year>[0-9]{4}|[0-9]{2})"
 _MONTH: Final = r"(?P<month>[^\W\d_]{3,})\.?"
+_ORDINAL: Final = r"(?:st|nd|rd|th)?"
 _WEEKDAY: Final = r"(?:[a-z]+\.?,? )?"
 _CLOCK: Final = (
-    r"(?:(?:,? +|T)(?P<hour>[0-9]{1,2})(?::(?P<minute>[0-9]{2})(?::(?P<second>[0-9]{2}(?:[.,][0-9]+)?))?|-?(?= ?[AP]M))"
-    r"\s*(?:(?P<half>[AP])\.? ?M\.?)?\s*(?:Z|UTC|GMT)?\s*(?P<zone>[+-][0-9]{2}(?::?[0-9]{2})?)?(?: UTC)?)?"
+    r"(?:(?:,? +(?:at |- )?|[T_-])(?P<hour>[0-9]{1,2})"
+    r"(?:(?P<colon>[:.h-])(?P<minute>[0-9]{2})(?:(?P=colon)(?P<second>[0-9]{2}(?:[.,:][0-9]+)?))?|-?(?= ?[AP]M))"
+    r"\s*(?:(?P<half>[AP])\.? ?M\.?)?)?"
+)
+_ZONE: Final = (
+    r"(?:(?<=[0-9M.])\s*(?:(?:Z|UTC|GMT)?\s*(?P<offset>[+-][0-9]{1,2}(?::?[0-9]{2})?)(?: [A-Z]{3,5}| \(.*\)|\[.*\])?"
+    r"|(?P<zone>[A-Z]+/[\w/+-]+|(?-i:Z|UTC|[A-Z]{1,4}T|MSK))))?"
 )
 _DATES: Final = [
-    re.compile(date + _CLOCK, re.IGNORECASE)
+    re.compile(date + _CLOCK + f"(?(hour){_ZONE}|(?: UTC|Z)?)", re.IGNORECASE)
     for date in (
-        r"(?P<one>[0-9]{1,2})(?P<mark>[/-]|\. ?)(?P<other>[0-9]{1,2})(?:/|\. ?|-(?=[0-9]{4}))" + _YEAR,
-        r"(?P<year>[0-9]{4})[-/.年] ?(?P<month>[0-9]{1,2})[-/.月] ?(?P<day>[0-9]{1,2})[.日]?",
+        r"(?P<one>[0-9]{1,2})(?P<mark>[/-]|\. ?)(?P<other>[0-9]{1,2})(?:[/-]|\. ?)" + _YEAR,
+        r"(?P<year>[0-9]{4})[-/.年년] ?(?P<month>[0-9]{1,2})[-/.月월] ?(?P<day>[0-9]{1,2})[.日일]?",
         r"(?P<year>[0-9]{4})(?P<month>[0-9]{2})(?P<day>[0-9]{2})",
-        rf"{_WEEKDAY}(?P<day>[0-9]{{1,2}})\.?[ /-]?{_MONTH}[ /-]?{_YEAR}",
-        rf"{_WEEKDAY}{_MONTH}[ -](?P<day>[0-9]{{1,2}})(?:,? |-){_YEAR}",
-        rf"(?P<year>[0-9]{{4}})[ -]{_MONTH}[ -](?P<day>[0-9]{{1,2}})",
+        rf"{_WEEKDAY}(?P<day>[0-9]{{1,2}}){_ORDINAL}\.?(?:[ /-]| de )?{_MONTH}(?:[ /-]|, | de )?{_YEAR}",
+        rf"{_WEEKDAY}{_MONTH}[ /-](?P<day>[0-9]{{1,2}}){_ORDINAL}(?:,? |[,/-]){_YEAR}",
+        rf"(?P<year>[0-9]{{4}})[ /-]{_MONTH}[ /-](?P<day>[0-9]{{1,2}})",
         rf"{_MONTH}[ -](?P<year>[0-9]{{4}})",
-        r"(?P<year>(?:19|20)[0-9]{2})-(?P<month>[0-9]{2})",
+        r"(?P<year>(?:19|20)[0-9]{2})[/M-](?P<month>[0-9]{2})",
+        r"(?P<month>[0-9]{1,2})/(?P<year>(?:19|20)[0-9]{2})",
     )
 ]
 _EITHER_ORDER: Final = _DATES[0]
+_REWRITES: Final = [
+    (re.compile(form), usual)
+    for form, usual in (
+        (r"^/Date\(([0-9]+)([+-][0-9]{4})?\)/$", r"\1"),  # .NET
+        (r"^(\w{3} \w{3}) +([0-9]{1,2}) ([0-9:]{8}(?: [A-Z]+| [+-][0-9]{4})?) ([0-9]{4})$", r"\1 \2 \4 \3"),  # ctime
+        (r"^([0-9]{8})[ T]([0-9]{2})([0-9]{2})([0-9]{2})[ .]?([0-9]{3,9})(Z?)$", r"\1 \2:\3:\4.\5\6"),  # HistData
+        (r"^([0-9]{8})[T_-]([0-9]{2})([0-9]{2})([0-9]{2})(Z|[+-][0-9]{4})?$", r"\1 \2:\3:\4\5"),
+    )
+]
+_SIX_DIGITS: Final = re.compile(r"^([0-9]{2})([0-9]{2})([0-9]{2})(?= [0-9]|$)")
+_SHORT_CLOCK: Final = re.compile(r"(.{5,}) ([0-9]{3,4})")
+"""A date, and a time of day such as 0930 from a column of its own."""
+_ZONES: Final = {
+    name: timezone(timedelta(hours=hours))
+    for hours, names in {
+        -8: "PST",
+        -7: "PDT MST",
+        -6: "MDT CST",
+        -5: "CDT EST",
+        -4: "EDT",
+        0: "Z UT UTC GMT WET",
+        1: "BST CET WEST",
+        2: "CEST EET",
+        3: "EEST MSK",
+        8: "HKT SGT",
+        9: "JST KST",
+        10: "AEST",
+        11: "AEDT",
+    }.items()
+    for name in names.split()
+}
+"""Only the time between rows matters. So China's CST, which has no summer time, may count as that of Chicago."""
+_PLACES: Final = {"ET": "America/New_York", "CT": "America/Chicago", "PT": "America/Los_Angeles"}
+_DOUBTS: Final = {
+    r"[0-9]{1,2}:[0-9]{2}[.,][0-9]": "has only minutes and seconds, since a spreadsheet has cut it; use the file as it "
+    "was downloaded",
+    r"[0-9]{1,2}:[0-9]{2}(:[0-9.]+)?( ?[AP]M)?": "has no date; add a column date",
+    r"[^\W\d_]{3,}[ -][0-9]{1,2}|[0-9]{1,2}[ -][^\W\d_]{3,}": "lacks the day or the year; write dates as 2021-05-19",
+}
 _MIDNIGHT: Final = re.compile(r"[ T](0?0:00(:00)?|12:00(:00)? AM)$")
 _DAY_ZERO: Final = re.compile(r"^1899-12-3[01] ")
 """Some workbooks give this date to a time of day."""
@@ -71,12 +118,21 @@ def looks_like_time(text: str) -> bool:
     number = _bare_number(text)
     if _EXPONENT.fullmatch(text) or _NUMBER.fullmatch(number):
         return bool(_unit(float(number)) or _COMPACT.fullmatch(number))
+    text = _rewritten(text)
     return any(date.fullmatch(text) for date in _DATES)
 
 
+def _rewritten(text: str) -> str:
+    """In a form that `_DATES` has, or as a number."""
+    for form, usual in _REWRITES:
+        if form.match(text):
+            return form.sub(usual, text)
+    return text
+
+
 def is_time_of_day(text: str) -> bool:
-    """Also true for what a spreadsheet makes of one: 93000 of 093000, or 0.5 of 12:00."""
-    return bool(_TIME_OF_DAY.fullmatch(_clock(text)))
+    """Also true for what a spreadsheet makes of one: 93000 of 093000, 930 of 0930, or 0.5 of 12:00."""
+    return bool(_TIME_OF_DAY.fullmatch(_clock(text)) or re.fullmatch("[0-9]{3,4}", text))
 
 
 def joined(date: str, time_of_day: str) -> str:
@@ -141,13 +197,16 @@ class TimeReader:
         self._all_cells = all_cells
         self._takes_serials = takes_serials
         self._is_day_first: bool | None = None
+        self._is_year_first: bool | None = None
+        self._has_seconds: bool | None = None
 
     def seconds(self, cell: object) -> float:
         """Since 1970. Raises ValueError, whose text is for the user."""
         text = text_of(cell)
-        if text[4:5] == "-":
+        if text[4:5] == "-" and text[13:14] not in ("-", "."):  # Python would take 09-15-00 for an hour and a zone.
             with suppress(ValueError):
                 return _seconds(datetime.fromisoformat(text))
+        text = _rewritten(text)
         if exponent := _EXPONENT.fullmatch(text):
             if isinstance(cell, str) and len(exponent[1]) <= _DIGITS_OF_SECONDS:
                 raise ValueError(f"the time is {shown(cell)}, so {ROUNDED}")
@@ -159,20 +218,67 @@ class TimeReader:
         if compact := _COMPACT.fullmatch(text.replace(" ", "")):
             with suppress(ValueError):
                 return _seconds(datetime.fromisoformat(f"{compact[1]}T{compact[2] or '00'}"))
-        if match := next(filter(None, (date.fullmatch(text) for date in _DATES)), None):
-            parts = match.groupdict()
-            if "one" in parts:
-                one, other = parts["one"], parts["other"]
-                is_day_first = int(one) == int(other) or self._has_day_first(text)
-                parts["day"], parts["month"] = (one, other) if is_day_first else (other, one)
-            with suppress(ValueError):
-                return _seconds_of_parts(parts)
+        if (seconds := self._of_date(self._with_marks(text))) is not None:
+            return seconds
+        if (short := _SHORT_CLOCK.fullmatch(text)) and (
+            looks_like_time(self._with_marks(short[1])) or serial_number(short[1])
+        ):
+            return self.seconds(f"{short[1]} {self._short_clock(short[2])}")
         day, _, clock = text.partition(" ") if ":" in text else (text, "", "")
         if self._takes_serials and (serial := serial_number(day)):
             self.has_serials = True
             of_day = self.seconds(f"1970-01-01 {clock}") if clock else 0
             return _seconds_of_days(serial) - _SERIAL_OF_1970 * _DAY_S + of_day
+        if doubt := next((doubt for form, doubt in _DOUBTS.items() if re.fullmatch(form, text)), None):
+            raise ValueError(f"the time {shown(cell)} {doubt}")
         raise ValueError(f"the time is {shown(cell)}; {EXPECTED_TIME}")
+
+    def _with_marks(self, text: str) -> str:
+        """24/03/12 for 240312, where a number can be a date."""
+        return _SIX_DIGITS.sub(r"\1/\2/\3", text) if self._takes_serials else text
+
+    def _of_date(self, text: str) -> float | None:
+        """None if the text is not a date."""
+        match = next(filter(None, (date.fullmatch(text) for date in _DATES)), None)
+        if match is None:
+            return None
+        parts = match.groupdict()
+        if "one" in parts:
+            one, other, last = parts["one"], parts["other"], parts["year"]
+            if len(one) == len(last) and self._has_year_first(text):
+                parts |= {"year": one, "month": other, "day": last}
+            else:
+                is_day_first = int(one) == int(other) or self._has_day_first(text)
+                parts["day"], parts["month"] = (one, other) if is_day_first else (other, one)
+        zone = _zone(parts["zone"])
+        with suppress(ValueError, OverflowError):
+            return _seconds_of_parts(parts, zone)
+        return None
+
+    def _short_clock(self, digits: str) -> str:
+        """930 is 09:30. In a column that also has 93000, a spreadsheet has made it of 000930."""
+        if self._has_seconds is None:
+            self._has_seconds = any(re.search(r" (?!00:00:00)[0-9]{2}:", text_of(cell)) for cell in self._all_cells())
+        return f"{'00:' * self._has_seconds}{digits[:-2]:0>2}:{digits[-2:]}"
+
+    def _matches(self) -> Iterator[re.Match[str]]:
+        """The dates of the column that begin with two small numbers."""
+        texts = (self._with_marks(text_of(cell)) for cell in self._all_cells())
+        dates = (_EITHER_ORDER.fullmatch(text) or _EITHER_ORDER.fullmatch(text.partition(" ")[0]) for text in texts)
+        return filter(None, dates)
+
+    def _has_year_first(self, text: str) -> bool:
+        if self._is_year_first is None:
+            # A year of four digits, or a first number of one digit, shows that the year is last.
+            self._is_year_first = has_year_first(
+                (int(one["one"]), int(one["other"]) * (len(one["one"]) == len(one["year"])), int(one["year"]))
+                for one in self._matches()
+            )
+        if self._is_year_first is None:
+            raise ValueError(
+                f"{text!r} can begin or end with the year, and no other date tells which; write dates as 2021-05-19"
+            )
+        return self._is_year_first
 
     def _has_day_first(self, text: str) -> bool:
         if self._is_day_first is None:
@@ -190,7 +296,7 @@ class TimeReader:
         A German spreadsheet turns the American 04/05/2024 into 04.05.2024, and leaves 04/13/2024 as it is.
         """
         is_dotted = True
-        for match in filter(None, map(_EITHER_ORDER.fullmatch, map(text_of, self._all_cells()))):
+        for match in self._matches():
             is_dotted &= "." in match["mark"]
             yield _year(match["year"]), int(match["one"]), int(match["other"])
         if is_dotted:
@@ -198,8 +304,7 @@ class TimeReader:
 
 
 def _year(digits: str) -> int:
-    year = int(digits)
-    return year if len(digits) > 2 else year + (2000 if year < 69 else 1900)  # As in POSIX.
+    return int(digits) if len(digits) > 2 else full_year(int(digits))
 
 
 def _month(text: str) -> int:
@@ -210,13 +315,27 @@ def _month(text: str) -> int:
     return next((number for number, names in enumerate(_MONTHS, 1) if names.match(name)), 0)
 
 
-def _seconds(time: datetime) -> float:
-    return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()
+def _zone(name: str | None) -> tzinfo:
+    if name is None or name in _ZONES:
+        return _ZONES[name or "UTC"]
+    try:
+        return ZoneInfo(_PLACES.get(name, name))
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        raise ValueError(
+            f"the time zone {name!r} is unknown, or has several meanings; write an offset such as +05:30"
+        ) from None
 
 
-def _seconds_of_parts(parts: dict[str, Any]) -> float:
+def _seconds(time: datetime, zone: tzinfo = UTC) -> float:
+    return (time if time.tzinfo else time.replace(tzinfo=zone)).timestamp()
+
+
+def _seconds_of_parts(parts: dict[str, Any], zone: tzinfo) -> float:
     year, month, hour = _year(parts["year"]), _month(parts["month"]), int(parts["hour"] or 0)
     if parts["half"]:
         hour = hour % 12 + (12 if parts["half"].upper() == "P" else 0)
-    clock = f"{hour:02}:{parts['minute'] or '00'}:{parts['second'] or '00'}{parts['zone'] or ''}"
-    return _seconds(datetime.fromisoformat(f"{year:04}-{month:02}-{int(parts.get('day', 1)):02}T{clock}"))
+    rest = f"{parts['minute'] or '00'}:{(parts['second'] or '00').replace(':', '.')}"
+    days = int(f"{hour}:{rest}" == "24:00:00")  # The end of a day.
+    offset = re.sub(r"^([+-])(?=[0-9](:?[0-9]{2})?$)", r"\g<1>0", parts["offset"] or "")
+    day = f"{year:04}-{month:02}-{int(parts.get('day', 1)):02}"
+    return _seconds(datetime.fromisoformat(f"{day}T{0 if days else hour:02}:{rest}{offset}") + timedelta(days), zone)

@@ -9,6 +9,7 @@ import pytest
 
 from raftbook.errors import ConfigError, PriceFileError
 from raftbook.formats.price_files import read_recording
+from raftbook.formats.price_files.times import TimeReader
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import plan_of
 from tests.support.number_cases import NO_NUMBERS, READ
@@ -144,10 +145,62 @@ def test_the_candles_of_two_markets_are_not_mixed(read):
         pytest.param("11/01/23 12/01/23 01/01/24", 61, id="months follow each other"),
         pytest.param("11.04.2024 12.04.2024", 1, id="points"),
         pytest.param("04.11.2024 04.12.2024 04/13/2024", 2, id="a spreadsheet has changed some"),
+        pytest.param("29-04-13 30-04-13 01-05-13", 2, id="the year is last"),
+        pytest.param("13-04-29 13-04-30 13-05-01", 2, id="the year is first"),
+        pytest.param("04-29-13 04-30-13", 1, id="the month is first"),
+        pytest.param("24/03/12 24/03/13 24/03/14", 2, id="days, not years"),
+        pytest.param("13/03/24 14/03/24 20/03/24", 7, id="days with a gap, not years"),
+        pytest.param("31/12/19 31/12/20 31/12/21", 731, id="the ends of years"),
+        pytest.param("240328 240329 240401", 4, id="no marks"),
     ],
 )
 def test_the_whole_column_decides_day_or_month(dates, days, read):
     assert opens(read(HEAD + "".join(f"{date},5,6,4,5\n" for date in dates.split())))[-1][0] == days * DAY_S
+
+
+TIMES = {
+    "2024-01-02 09:30:00": (
+        *("02-01-24 09:30", "20240102-09:30:00.000", "20240102 093000000", "20240102 093000 0000000"),
+        *("20240102T093000Z", "2024-01-02 09-30-00", "2024-01-02_09-30-00", "2024-01-02 09.30.00", "02.01.2024 9h30"),
+        *("Tue Jan  2 09:30:00 2024", "Tue Jan 02 04:30:00 EST 2024", "January 2nd, 2024 at 9:30 AM", "02/01/24 0930"),
+        *("2 de enero de 2024 09:30", "/Date(1704187800000)/", "2024년 01월 02일 09:30", "2024.01.02 09:30:00:000"),
+        *("20240102  04:30:00 US/Eastern", "01/02/2024 4:30 AM ET", "2024-01-02 04:30:00 -0500 EST"),
+        *("02.01.2024 10:30 GMT+1", "2024-01-02 15:00 UTC+5:30", "2024-01-02T10:30+01:00[Europe/Paris]"),
+        "Tue Jan 02 2024 10:30:00 GMT+0100 (Central European Standard Time)",
+    ),
+    "2024-02-01": ("2024-01-31 24:00", "02/2024", "2024/02", "2024M02", "2024-02-01 UTC", "Feb/01/2024"),
+}
+
+
+def test_each_way_to_write_a_time_is_read():
+    for meant, texts in TIMES.items():
+        for text in texts:
+            other = "01/13/2024" if text.startswith("01/") else "13-01-24"
+            reader = TimeReader(lambda cells=(text, other): cells, takes_serials=True)
+            assert reader.seconds(text) == datetime.fromisoformat(meant).replace(tzinfo=UTC).timestamp(), text
+
+
+@pytest.mark.parametrize(("clocks", "seconds"), [("0930 0931 1000", 1800), ("0 100 5900 10000", 3600)])
+def test_the_whole_column_decides_what_a_short_clock_means(clocks, seconds, read):
+    lines = "".join(f"240312,{clock},5,6,4,5\n" for clock in clocks.split())
+    assert opens(read(f"<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>\n{lines}"))[-1][0] == seconds
+
+
+@pytest.mark.parametrize(
+    ("times", "words"),
+    [
+        ("24-03-12,24-03-20", "can begin or end with the year"),
+        ("01-02-24,01-06-24", "can begin with the day or with the month"),
+        ("12-01-03,12-01-04", "can begin or end with the year"),
+        ("Jan-24,Feb-24", "lacks the day or the year"),
+        ("09:30,09:31", "has no date"),
+        ("30:00.0,31:00.0", "a spreadsheet has cut it"),
+        ("2024-01-02 09:30 IST,2024-01-02 09:31 IST", "'IST' is unknown, or has several meanings"),
+    ],
+)
+def test_a_time_in_doubt_is_named(times, words, read):
+    with pytest.raises(PriceFileError, match=f"line 2: .*{words}"):
+        read(HEAD + "".join(f"{time},5,6,4,5\n" for time in times.split(",")))
 
 
 def test_prices_are_read_by_the_common_cases(read):
