@@ -1,13 +1,23 @@
-"""`python -m raftbook`: the same as the command `raftbook`."""
+"""The command `raftbook`, and `python -m raftbook`."""
 
 import os
 import sys
 
 # `python -m` looks in the working folder first, where a user may have a `cli.py` or a `signal.py`. Import nothing
 # before that folder is gone. Python has loaded `os` already, but not `pathlib`.
-if not sys.flags.safe_path and sys.path[0] != os.path.dirname(os.path.dirname(__file__)):  # noqa: PTH120
+_OWN = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120
+if __name__ == "__main__" and not sys.flags.safe_path and sys.path[0] != _OWN:
     del sys.path[0]
 
-from cli.main import app
+# With `PYTHONPATH=src`, a user's `cli` would come before that of raftbook.
+for _place, _folder in enumerate(sys.path):
+    if _folder == _OWN:
+        break
+    if any(os.path.exists(f"{_folder or '.'}/{name}") for name in ("cli.py", "cli/__init__.py")):  # noqa: PTH110
+        sys.path.insert(_place, _OWN)
+        break
 
-app(prog_name="raftbook")
+from cli.main import app  # noqa: E402
+
+if __name__ == "__main__":
+    app(prog_name="raftbook")

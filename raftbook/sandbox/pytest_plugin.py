@@ -6,7 +6,7 @@ import contextlib
 import sys
 import warnings
 from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -54,15 +54,17 @@ def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
             warnings.warn(pytest.PytestWarning(text), stacklevel=1)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(hookwrapper=True)  # pluggy 1.0 lacks the newer `wrapper`, and pytest would not start.
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """A test that fails shows what its accounts did."""
-    report = yield
+    outcome = yield
     sandbox = (getattr(item, "funcargs", None) or {}).get("raftbook_sandbox")
-    if report.failed and report.when != "teardown" and hasattr(sandbox, "report"):
+    if outcome.excinfo is not None or not hasattr(sandbox, "report"):
+        return
+    report = outcome.get_result()
+    if report.failed and report.when != "teardown":
         try:
             told = sandbox.report()  # type: ignore[union-attr]
         except RaftbookError as error:
             told = str(error)
         report.sections.append(("raftbook sandbox", told))
-    return report

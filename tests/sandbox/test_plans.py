@@ -1,10 +1,13 @@
 """What options and files lead to, before anything starts."""
 
 import json
+import os
+import runpy
 import socket
 import subprocess
 import sys
 from contextlib import closing
+from importlib.util import find_spec
 
 import pytest
 
@@ -144,6 +147,22 @@ def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_
     assert [faults.take(one, 0) for one in (read, order, order)] == [None, Fault("lost_answer"), None]
     faults.add(Fault("unavailable", seconds=5), 0)
     assert [faults.take(read, now) is not None for now in (0, 1, 4.9, 5)] == [True, True, True, False]
+
+
+def test_the_plugin_needs_nothing_that_an_old_pluggy_lacks(monkeypatch):
+    mark = pytest.hookimpl
+
+    def as_in_pluggy_1_0(*, hookwrapper=False, optionalhook=False, tryfirst=False, trylast=False):
+        return mark(hookwrapper=hookwrapper, optionalhook=optionalhook, tryfirst=tryfirst, trylast=trylast)
+
+    monkeypatch.setattr(pytest, "hookimpl", as_in_pluggy_1_0)
+    assert "raftbook_sandbox" in runpy.run_path(find_spec("raftbook.sandbox.pytest_plugin").origin)
+
+
+def test_the_command_starts_beside_a_cli_of_the_user(tmp_path):
+    (tmp_path / "cli.py").write_text("raise SystemExit('the wrong one')")
+    command = [sys.executable, "-m", "raftbook", "--version"]
+    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, check=True)
 
 
 def test_the_plugin_imports_nothing_of_weight():

@@ -20,8 +20,10 @@ def raftbook_sandbox_options():
 
 def test_tests_share_one_sandbox_and_one_that_fails_shows_its_orders_and_refusals(tmp_path):
     shutil.copy(Path(__file__).with_name("users_tests.py"), tmp_path / "test_bot.py")
-    (tmp_path / "conftest.py").write_text(OPTIONS)
-    command = [sys.executable, "-m", "pytest", "--quiet", "-p", "no:schemathesis"]
+    (tmp_path / "conftest.py").write_text(f"from cli import USERS_OWN{OPTIONS}")
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src" / "cli.py").write_text("USERS_OWN = True")
+    command = [sys.executable, "-m", "pytest", "--quiet", "-p", "no:schemathesis", "-o", "pythonpath=src"]
     told = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "1 failed, 6 passed" in told, told
     assert "bot waits: buy 0.50000 BTCUSDT limit, price 59000.00, open (0.00000 traded)" in told
