@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
     from raftbook.client.documents import ApiKey, Ranking
     from raftbook.serving.group.keys import PersonalKey
+    from raftbook.serving.group.owners import Owners
     from raftbook.serving.group.roster import Person, Roster, RosterDeposit
 
 app = typer.Typer()
@@ -33,6 +34,7 @@ _AGAIN: Final = "run the same command again: it adds only what is missing"
 _FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range")
 """These refusals use up the reference of a deposit, and every import has the same reference."""
 _SHEET: Final = "The sheet of a workbook, if several have people."
+_COLUMN: Final = "The column for name, first, last, email or id, such as name=identifier. With email= there is none."
 _NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 
@@ -64,6 +66,7 @@ def ranking(
         "--roster", "FILE", "Adds the names of this roster, on this machine. Pseudonyms need the key of the import."
     ),
     sheet: str | None = options.text("--sheet", "NAME", _SHEET),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", _COLUMN),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
@@ -72,14 +75,25 @@ def ranking(
 
     It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`.
     """
+    from raftbook.serving.group.roster import read_roster
+
     if roster is None and sheet is not None:
         raise WrongUsageError("--sheet names a sheet of the roster; add --roster FILE")
+    if roster is None and named:
+        raise WrongUsageError("--column names a column of the roster; add --roster FILE")
     data = None if roster is None else _content(roster)
 
     async def run(client: RaftbookClient) -> tuple[Ranking, dict[str, Person]]:
         found = await client.ranking(asset, **read._asdict())
+        if data is None:
+            return found, {}
+        assets = {one["asset"]: one["decimals"] for one in await client.assets()}
+        accounts = [row["account"] for row in found["accounts"]]
+        reading = partial(read_roster, data, assets, [], sheet, named or [], accounts)
         try:
-            return found, {} if data is None else await _people(client, data, sheet, _admin_secret(access))
+            # The accounts may be with or without pseudonyms.
+            rosters = [reading(secret=secret) for secret in {None, _admin_secret(access)}]
+            return found, {person.account: person for one in rosters for person in one.people}
         except InvalidCommandError as error:
             raise WrongUsageError(f"{roster} cannot be read as a roster:\n{error}") from error
 
@@ -118,16 +132,6 @@ def _admin_secret(access: Access) -> bytes | None:
     return key.secret if key is not None and key.role is Role.ADMIN else None
 
 
-async def _people(client: RaftbookClient, data: bytes, sheet: str | None, secret: bytes | None) -> dict[str, Person]:
-    """The people of a roster by their accounts, with and without pseudonyms."""
-    from raftbook.serving.group.pseudonyms import pseudonym_of
-    from raftbook.serving.group.roster import read_roster
-
-    assets = {one["asset"]: one["decimals"] for one in await client.assets()}
-    named = {person.account: person for person in read_roster(data, assets, [], sheet).people}
-    return named if secret is None else named | {pseudonym_of(secret, account): one for account, one in named.items()}
-
-
 def _deposits(row: Json) -> str:
     return ", ".join(f"{one['amount']} {one['asset']}{' (before)' * one['is_done']}" for one in row["deposits"])
 
@@ -153,6 +157,7 @@ def import_(
         "--page-url", "URL", "The address at which people reach the trading page. The default is that of the node."
     ),
     sheet: str | None = options.text("--sheet", "NAME", _SHEET),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", _COLUMN),
     pseudonyms: bool = options.flag(
         "--pseudonyms", "Give accounts such as trader-3f9a1c22b0, so that no name reaches the exchange."
     ),
@@ -181,8 +186,8 @@ def import_(
             # Only a cluster without keys allows an import without an admin key.
             listed = [] if access.api_key is None else await client.keys(consistency="linearizable")
             assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
-            roster = _read(partial(read_roster, data, assets, deposits or [], sheet), listed, access, hides=pseudonyms)
-            await _check(client, roster, listed)
+            read = partial(read_roster, data, assets, deposits or [], sheet, named or [])
+            roster = await _checked(client, read, listed, access, hides=pseudonyms)
         except InvalidCommandError as error:
             raise WrongUsageError(f"{file} was not imported, and nothing has changed:\n{error}") from error
         except ProblemError as error:
@@ -287,71 +292,84 @@ def _private_file(path: Path) -> Iterator[Path]:
         Path(name).unlink(missing_ok=True)
 
 
-def _read(read: Callable[..., Roster], listed: Sequence[ApiKey], access: Access, *, hides: bool) -> Roster:
-    """If it `hides` the names, the accounts are pseudonyms."""
-    named, secret = read(), _admin_secret(access)
-    if not hides:
-        if secret is not None:
-            _keep_pseudonyms(named, listed, secret)
-        return named
-    assert secret is not None
-    roster = read(secret=secret)
-    roster.notes += _second_accounts(named, listed, access.api_key)
+async def _checked(
+    client: RaftbookClient, read: Callable[..., Roster], listed: Sequence[ApiKey], access: Access, *, hides: bool
+) -> Roster:
+    """Marks the deposits that are done. Raises InvalidCommandError if the roster does not fit the exchange."""
+    from raftbook.serving.group.roster import check_owners, mark_done
+
+    owners = await _owners(client, listed)
+    earlier, is_complete = await _earlier_deposits(client)
+    roster = _read(read, owners.imported(earlier), _admin_secret(access), hides=hides)
+    roster.notes += _foreign_pseudonyms(listed, access.api_key) if hides else []
+    check_owners(roster, owners)
+    mark_done(roster, earlier, is_complete=is_complete)
+    await _check_room(client, roster)
     return roster
 
 
-def _keep_pseudonyms(named: Roster, listed: Sequence[ApiKey], secret: bytes) -> None:
-    """Raises InvalidCommandError if somebody has a pseudonym. One forgotten option would put names into the log."""
+def _read(read: Callable[..., Roster], imported: set[str], secret: bytes | None, *, hides: bool) -> Roster:
+    """If it `hides` the names, the accounts are pseudonyms.
+
+    Raises InvalidCommandError if somebody has an account of the other kind. They would get a second one with new money,
+    and one forgotten option would put names into the log.
+    """
     from raftbook.formats.order_files.rows import lines_named
-    from raftbook.serving.group.pseudonyms import pseudonym_of
 
-    accounts = {account for key in listed for account in key["accounts"]}
-    if lines := [person.line for person in named.people if pseudonym_of(secret, person.account) in accounts]:
-        raise InvalidCommandError(f"{lines_named(lines)}: an earlier import gave a pseudonym; add --pseudonyms")
+    roster = read(imported, secret=secret if hides else None)
+    if secret is not None and imported:
+        pairs = zip(roster.people, read(imported, secret=None if hides else secret).people, strict=True)
+        known = (one for one, other in pairs if other.account in imported)
+        lines = [one.line for one in known if not (hides and one.account in imported)]
+        if lines and hides:
+            raise InvalidCommandError(
+                f"{lines_named(lines)}: an earlier import gave an account under this name; leave out --pseudonyms, or, "
+                "for a second account, write a new word into a column account"
+            )
+        if lines:
+            raise InvalidCommandError(f"{lines_named(lines)}: an earlier import gave a pseudonym; add --pseudonyms")
+    return roster
 
 
-def _second_accounts(named: Roster, listed: Sequence[ApiKey], api_key: str | None) -> list[str]:
-    """Warnings about people who may get a pseudonym although they have an account."""
-    from raftbook.formats.order_files.rows import lines_named
+def _foreign_pseudonyms(listed: Sequence[ApiKey], api_key: str | None) -> list[str]:
+    """A warning, if people may have pseudonyms that this key cannot recognise."""
     from raftbook.security.signing import parse_key
     from raftbook.serving.group.keys import keys_of
     from raftbook.serving.group.pseudonyms import PSEUDONYM
 
     assert api_key is not None
-    accounts = {account for key in listed for account in key["accounts"]}
-    given, warnings = set(filter(PSEUDONYM.fullmatch, accounts)), []
-    accounts -= given
-    if lines := [person.line for person in named.people if person.account in accounts]:
-        warnings.append(
-            f"{lines_named(lines)}: warning: the exchange has an account under this name, and keeps it; the pseudonym "
-            "is a second account"
-        )
-    if any(key.state == "foreign" for key in keys_of(given, parse_key(api_key), listed).values()):
-        warnings.append(
-            "warning: another admin key has given pseudonyms here; if they are for the same people, import with that "
-            "key, since yours gives them second accounts"
-        )
-    return warnings
+    given = {account for key in listed for account in key["accounts"] if PSEUDONYM.fullmatch(account)}
+    if all(key.state != "foreign" for key in keys_of(given, parse_key(api_key), listed).values()):
+        return []
+    warning = (
+        "warning: another admin key has given pseudonyms here; if they are for the same people, import with that "
+        "key, since yours gives them second accounts"
+    )
+    return [warning]
 
 
-async def _check(client: RaftbookClient, roster: Roster, listed: Sequence[ApiKey]) -> None:
-    """Marks the deposits that are done. Raises InvalidCommandError if the roster does not fit the exchange."""
+async def _owners(client: RaftbookClient, listed: Sequence[ApiKey]) -> Owners:
     from raftbook.serving.group.owners import KnownKey, Owners
-    from raftbook.serving.group.roster import check_owners, mark_done
 
     fee_accounts = [one.get("fee_account") for one in await client.instruments(include_ended=True)]
     keys = (
         KnownKey(one["key_id"], one["name"], one["role"] == "trade", one["accounts"], one.get("revoked_at") is not None)
         for one in listed
     )
-    check_owners(roster, Owners(fee_accounts, keys, [one["account"] for one in await client.balances()]))
+    return Owners(fee_accounts, keys, [one["account"] for one in await client.balances()])
+
+
+async def _earlier_deposits(client: RaftbookClient) -> tuple[dict[tuple[str, str], str], bool]:
+    """The amounts that rosters have paid, by account and reference, and whether the history has all of them."""
+    from raftbook.serving.group.roster import REFERENCE_PREFIX
+
     earlier: dict[tuple[str, str], str] = {}
     is_complete = True
     async for page in client.history("transfers"):
-        earlier |= {(one["account"], one["reference"]): one["amount"] for one in page if one["op"] == "deposit"}
+        paid = (one for one in page if one["op"] == "deposit" and one["reference"].startswith(REFERENCE_PREFIX))
+        earlier |= {(one["account"], one["reference"]): one["amount"] for one in paid}
         is_complete &= not page.complete_from
-    mark_done(roster, earlier, is_complete=is_complete)
-    await _check_room(client, roster)
+    return earlier, is_complete
 
 
 def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict[str, PersonalKey]:

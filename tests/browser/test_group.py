@@ -8,6 +8,7 @@ from playwright.async_api import expect
 from raftbook.client import RaftbookClient
 from raftbook.security.signing import format_key
 from raftbook.serving.group.keys import keys_of
+from raftbook.serving.group.pseudonyms import pseudonym_of
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_venue import deposit, enter, open_with_key, press
@@ -75,8 +76,8 @@ async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_work
         page = await context.new_page()
         await open_with_key(page, f"{url}/admin#group", "operator")
 
-        async def import_rows(rows, words):
-            roster = {"name": "people.csv", "mimeType": "text/csv", "buffer": f"name,account,USD\n{rows}".encode()}
+        async def import_rows(rows, words, names="name,account,USD"):
+            roster = {"name": "people.csv", "mimeType": "text/csv", "buffer": f"{names}\n{rows}".encode()}
             await page.set_input_files("[name=roster]", roster)
             await press(page, "Import")
             await expect(page.locator(".roster-report")).to_contain_text(words)
@@ -98,3 +99,13 @@ async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_work
             await import_rows(rich + amount, "Give this person 0 in a column USD")
         await import_rows(rich + "0", "Imported: 0 keys and 0 deposits.")
         await expect(page.locator(".cards h3")).to_have_text(["Cem", "Dan"])
+
+        await page.fill("[name=columns]", "name=Pupil; email=")
+        await import_rows("nick,Eve", "Imported: 1 key", "name,Pupil")
+        await expect(page.locator(".cards h3")).to_have_text(["Eve"])
+        await page.fill("[name=columns]", "")
+        await import_rows("nick,Eve", "an earlier import made the account eve-", "name,Pupil")
+
+        hidden = pseudonym_of(KEYS["operator"].secret, "fay")
+        await import_rows(f"Fay,{hidden},5", "Imported: 1 key")
+        await import_rows("Fay,fay,5", "an earlier import gave a pseudonym")

@@ -1,6 +1,7 @@
 """A group of people who trade against each other, such as a class.
 
 roster.py      reads the list of people, and names their accounts and deposits
+columns.py     which of its columns say who a person is
 gradebooks.py  the rows of such a list that are not people
 reader.py      reads a roster in a process of its own, for nodes
 owners.py      whether an account is somebody else's

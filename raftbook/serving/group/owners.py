@@ -86,6 +86,10 @@ class Owners:
                 elif key.may_trade and not key.is_revoked:
                     self._others[account] = key
 
+    def imported(self, paid: Iterable[tuple[str, str]]) -> set[str]:
+        """The accounts that rosters have got. `paid` has the account and the reference of each of their deposits."""
+        return {account for account, keys in self._given.items() if keys} | {account for account, _ in paid}
+
     def is_new(self, account: str) -> bool:
         return not (self._given[account] or account in self._funded)
 

@@ -16,10 +16,12 @@ from raftbook.serving.group.roster import Roster, read_roster
 
 _TIMEOUT_S: Final = 30
 _MEMORY_BYTES: Final = 1 << 30
-_Arguments = tuple[bytes, dict[str, int], list[str], str | None]
+_Arguments = tuple[bytes, dict[str, int], list[str], str | None, list[str], list[str]]
 
 
-async def read_roster_apart(data: bytes, assets: dict[str, int], for_all: list[str], sheet: str | None) -> Roster:
+async def read_roster_apart(
+    data: bytes, assets: dict[str, int], for_all: list[str], sheet: str | None, columns: list[str], imported: list[str]
+) -> Roster:
     """As `read_roster`."""
     process = await asyncio.create_subprocess_exec(
         *module_command("raftbook.serving.group.reader"),
@@ -28,11 +30,12 @@ async def read_roster_apart(data: bytes, assets: dict[str, int], for_all: list[s
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )
+    arguments: _Arguments = (data, assets, for_all, sheet, columns, imported)
     output = b""
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(_TIMEOUT_S):
-                output, _ = await process.communicate(msgspec.msgpack.encode((data, assets, for_all, sheet)))
+                output, _ = await process.communicate(msgspec.msgpack.encode(arguments))
     finally:
         if process.returncode is None:
             process.kill()

@@ -1,18 +1,20 @@
 """Reads a roster: a table with a row for each person. Bytes in, values out.
 
 A person's account follows from their own row alone, so other rows can come and go. Each deposit has a fixed reference,
-so it counts once.
+so it counts once. Other columns give other accounts, so the reader must know those of earlier imports.
 """
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from hashlib import sha256
-from itertools import islice
-from typing import Final
+from itertools import islice, pairwise
+from typing import Final, NamedTuple
 
 from anyascii import anyascii
 from msgspec import Struct
@@ -42,6 +44,17 @@ from raftbook.formats.order_files.rows import (
     skipped,
 )
 from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
+from raftbook.serving.group.columns import (
+    HOW_TO_NAME,
+    PLACEHOLDER,
+    ROW_NUMBER,
+    Columns,
+    known_names,
+    named_columns,
+    usual_field,
+    usual_names,
+    usual_places,
+)
 from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, why_no_person
 from raftbook.serving.group.owners import Owners, key_name
 from raftbook.serving.group.pseudonyms import pseudonym_of
@@ -50,26 +63,17 @@ from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
 REFERENCE_PREFIX: Final = "roster-"
 """The reference of a deposit is this and its asset."""
 
-_SPELLINGS: Final = {
-    "name": "name names fullname displayname student students studentname participant participantname person player "
-    "member lastnamefirstname nom nombre nome naam teilnehmer xingming",
-    "first": "first firstname givenname forename vorname prenom voornaam",
-    "last": "last lastname surname familyname nachname familienname nomdefamille apellido apellidos cognome achternaam",
-    "email": "email mail emailaddress mailaddress emailadresse courriel correo",
-    "id": "id idnumber studentid studentnumber sisuserid matrikelnummer",
-    "account": "account accountname konto",
-}
-_FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
 _MONEY: Final = frozenset({"amount", "balance", "capital", "cash", "deposit", "funds", "money", "start", "starting"})
 """Words that may stand beside an asset in the name of its column."""
-_ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
-"""Such an id may change when a row is inserted."""
+_FILLING: Final = re.compile(r"\W*([0-9]{1,3}([.,][0-9]*)? ?%?|false)?", re.IGNORECASE)
+"""What a spreadsheet has in a row without a person: the row's number, an average or an empty check box."""
 _TAG_DIGITS: Final = 4
 _STEM_CHARACTERS: Final = 31
 _NAME_CHARACTERS: Final = 200
 _MOST_FAULTS: Final = 20
 _NO_NAMES: Final = (
-    "there is no row with the column names; a roster begins with a line such as name,email or first name,last name"
+    "there is no row with the column names; a roster begins with a line such as name,email or first name,last name; "
+    f"if its columns have other names, give them {HOW_TO_NAME}, such as name=Pupil"
 )
 
 
@@ -103,30 +107,56 @@ class Roster(Struct, kw_only=True, forbid_unknown_fields=True):
     notes: list[str]
 
 
+class _Who(NamedTuple):
+    """What the columns say about a person."""
+
+    name: str
+    email: str
+    id: str
+    account: str
+
+    @property
+    def detail(self) -> str:
+        return self.email or self.id
+
+    def account_among(self, namesakes: Counter[str]) -> str:
+        """`namesakes` counts the people so far who have nothing but a name."""
+        if self.account or self.detail:
+            return self.account or _account(self.name or self.detail.partition("@")[0], self.detail)
+        namesakes[self.name.casefold()] += 1
+        return _account(self.name, f"{self.name}\n{namesakes[self.name.casefold()]}")
+
+
 def read_roster(
     data: bytes,
     assets: Mapping[str, int],
     for_all: Sequence[str],
     sheet: str | None = None,
+    columns: Sequence[str] = (),
+    imported: Collection[str] = (),
     *,
     secret: bytes | None = None,
 ) -> Roster:
     """`assets` has the decimals of each. `for_all` are amounts such as 1000USD, for rows without their own.
 
+    `columns` are texts such as name=identifier. `imported` are the accounts that earlier rosters have got.
     With the `secret` of an admin key, the accounts are pseudonyms.
     Raises InvalidCommandError with the faults of all rows.
     """
     notes: list[str] = []
+    named = named_columns(columns)
+    known = partial(known_names, named=named)
     data = Unpacker().feed(data, is_last=True)
     if may_be_workbook(data):
         from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
 
-        found = sheet_of_workbook(data, notes, sheet or _sheet_with_people)
+        found = sheet_of_workbook(data, notes, sheet or partial(_sheet_with_people, named=named))
     elif sheet is not None:
         raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out the name of the sheet")
     else:
-        found = sheet_of_text(data, _known_names)
-    return Roster(people=_Table(found, assets, _amounts_for_all(for_all, assets), notes).people(secret), notes=notes)
+        found = sheet_of_text(data, lambda cells: known(list(cells)))
+    table = _Table(found, assets, _amounts_for_all(for_all, assets), notes, named)
+    return Roster(people=table.people(secret, set(imported)), notes=notes)
 
 
 def check_owners(roster: Roster, owners: Owners) -> None:
@@ -177,21 +207,14 @@ def _refuse(faults: list[str]) -> None:
         raise InvalidCommandError("\n".join([*faults[:_MOST_FAULTS], *more]))
 
 
-def _field_named(name: str) -> str | None:
-    return _FIELDS.get(plain_name(anyascii(name)))
+def _column_names(sheet: Sheet, known: Callable[[Sequence[str]], int]) -> Row | None:
+    best = max(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: known(row.cells), default=None)
+    return best if best is not None and known(best.cells) else None
 
 
-def _known_names(cells: Iterable[str]) -> int:
-    return len({*map(_field_named, cells)} - {None})
-
-
-def _column_names(sheet: Sheet) -> Row | None:
-    best = max(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: _known_names(row.cells), default=None)
-    return best if best is not None and _known_names(best.cells) else None
-
-
-def _sheet_with_people(visible: Mapping[str, Sheet]) -> str:
-    names = [name for name, sheet in visible.items() if _column_names(sheet)]
+def _sheet_with_people(visible: Mapping[str, Sheet], named: Mapping[str, str]) -> str:
+    known = partial(known_names, named=named)
+    names = [name for name, sheet in visible.items() if _column_names(sheet, known)]
     if len(names) > 1:
         raise InvalidCommandError(f"the sheets {', '.join(names)} all have people; choose one, or hide the others")
     if not names:
@@ -262,12 +285,20 @@ def _full_name(name: str, first: str, last: str) -> str:
     )
 
 
-def _own_id(cells: Mapping[str, str]) -> str:
-    return "" if _ROW_NUMBER.fullmatch(cells["id"]) else cells["id"]
+def _who(cells: Mapping[str, str]) -> _Who:
+    name, first, last, email, own_id, account = (
+        cells.get(field, "") for field in ("name", "first", "last", "email", "id", "account")
+    )
+    return _Who(_full_name(name, first, last), email, "" if ROW_NUMBER.fullmatch(own_id) else own_id, account)
 
 
-def _detail(cells: Mapping[str, str]) -> str:
-    return cells["email"] or _own_id(cells)
+def _without_placeholders(who: _Who) -> _Who:
+    email, own_id = ("" if PLACEHOLDER.fullmatch(text) else text for text in (who.email, who.id))
+    return who._replace(email=email, id=own_id)
+
+
+def _may_be_name(cell: str) -> bool:
+    return cell[:1].isalpha() and not PLACEHOLDER.fullmatch(cell)
 
 
 def _words(name: str) -> list[str]:
@@ -293,9 +324,20 @@ def _tag(identity: str) -> str:
     return sha256(identity.casefold().encode()).hexdigest()[:_TAG_DIGITS]
 
 
+def _hidden(account: str, secret: bytes | None) -> str:
+    return account if secret is None else pseudonym_of(secret, account)
+
+
 class _Table:
-    def __init__(self, sheet: Sheet, assets: Mapping[str, int], for_all: Mapping[str, int], notes: list[str]) -> None:
-        names = _column_names(sheet)
+    def __init__(
+        self,
+        sheet: Sheet,
+        assets: Mapping[str, int],
+        for_all: Mapping[str, int],
+        notes: list[str],
+        named: Mapping[str, str],
+    ) -> None:
+        names = _column_names(sheet, partial(known_names, named=named))
         if names is None:
             raise InvalidCommandError(_NO_NAMES)
         self._assets, self._for_all, self._notes, self._names = assets, for_all, notes, names.cells
@@ -305,32 +347,39 @@ class _Table:
         self._rows = [row for row in rows if row.number > names.number]
         if len(self._rows) > MOST_KEYS:
             raise InvalidCommandError(f"the roster has {len(self._rows):,} rows; an exchange has {MOST_KEYS:,} keys")
-        self._fields: dict[str, int] = {}
+        self._columns = Columns(self._names, self._rows, named)
+        notes += self._columns.notes()
+        self._fields = self._columns.places
         self._amounts: dict[str, int] = {}
-        """The places of the columns: by field, and by asset."""
-        for place, name in enumerate(self._names):
-            if field := _field_named(name):
-                self._add_field(place, field)
+        """The places of the columns, by asset."""
+        usual = _column_names(sheet, usual_names) or names
+        self._usual_line = usual.number
+        self._usual = usual_places(usual.cells, [row for row in rows if row.number > usual.number])
+        self._check_above(names, [row for row in rows if row.number < names.number])
         grades = self._skip_others()
         for place, name in enumerate(self._names):
-            if _field_named(name) is None and place not in grades:
+            if usual_field(name) is None and place not in grades and place not in self._fields.values():
                 self._add_amounts(place, name)
         self._marks = {asset: self._mark_of(place) for asset, place in self._amounts.items()}
-        self._namesakes: dict[str, list[Person]] = defaultdict(list)
-        """Those who have nothing but a name, by that name."""
 
-    def _add_field(self, place: int, field: str) -> None:
-        first = self._fields.get(field)
-        if field != "id" or first is None:
-            self._add(self._fields, field, place)
-            return
-        self._fields[field], other = sorted((first, place), key=self._rank_of_id)
-        self._notes.append(f"column {self._names[other]!r} skipped: one id is enough")
-
-    def _rank_of_id(self, place: int) -> tuple[bool, int]:
-        """Canvas has two ids. The order of the columns must not choose one, since accounts follow from it."""
-        only_numbers_rows = all(_ROW_NUMBER.fullmatch(row.cell(place) or "0") for row in self._rows)
-        return only_numbers_rows, list(_FIELDS).index(plain_name(anyascii(self._names[place])))
+    def _check_above(self, names: Row, above: Sequence[Row]) -> None:
+        """Titles may stand above the column names. People get there when a spreadsheet sorts all rows."""
+        lines = []
+        for field, place in self._fields.items():
+            cells = [row.cell(place).casefold() for row in (*above, names, *self._rows)]
+            if len(above) > 1 and len(self._rows) > 1 and all(cells) and cells == sorted(cells):
+                lines += [row.number for row in above]
+            elif field == "email":
+                lines += [
+                    row.number
+                    for row in above
+                    if re.fullmatch(r"\S+@\S+", row.cell(place)) and ":" not in "".join(row.cells)
+                ]
+        if lines:
+            raise InvalidCommandError(
+                f"{lines_named(sorted({*lines}))}: people seem to stand above the column names; move line "
+                f"{names.number} to the top, or delete the rows that are not people"
+            )
 
     def _add(self, places: dict[str, int], meaning: str, place: int) -> None:
         if places.setdefault(meaning, place) != place:
@@ -368,14 +417,18 @@ class _Table:
         """Empty for a person. Whoever has an account in the roster is one."""
         if row.cells == self._names:
             return "the column names again"
-        cells = defaultdict(str, {field: row.cell(place) for field, place in self._fields.items()})
-        name, detail = _full_name(cells["name"], cells["first"], cells["last"]), _detail(cells)
-        if cells["account"] or not row.faults.keys().isdisjoint(self._fields.values()):
+        who = _without_placeholders(_who({field: row.cell(place) for field, place in self._fields.items()}))
+        if who.account or not row.faults.keys().isdisjoint(self._fields.values()):
             return ""
-        if name or detail:
-            return why_no_person(name, detail)
-        # A row with money, or with cells beyond the columns, has rather lost its name.
-        is_lost = any(cell and self._asset_of(column) for column, cell in zip(self._names, row.cells, strict=False))
+        if who.name or who.detail:
+            return why_no_person(who.name, who.detail)
+        # A row with money, with text, or with cells beyond the columns, has rather lost its name.
+        cells = [(column, cell) for column, cell in zip(self._names, row.cells, strict=False) if cell]
+        has_label = any(why_no_person(cell, "") for _, cell in cells)
+        is_lost = any(
+            self._asset_of(column) or not (has_label or ASSIGNMENT.fullmatch(column) or _FILLING.fullmatch(cell))
+            for column, cell in cells
+        )
         return "" if is_lost or any(row.cells[len(self._names) :]) else "no name, e-mail address or id"
 
     def _asset_of(self, name: str) -> str | None:
@@ -412,40 +465,105 @@ class _Table:
         is_plain = self._delimiter == "," and not any("." in cell or _ends_with_unit(cell) for cell in cells)
         return marks.pop() if len(marks) == 1 else "." if is_plain and not marks else ""
 
-    def people(self, secret: bytes | None) -> list[Person]:
-        people: dict[str, Person] = {}
+    def people(self, secret: bytes | None, imported: Collection[str]) -> list[Person]:
+        people: list[tuple[Row, _Who, Person]] = []
         lines: dict[str, int] = {}
         faults = []
+        counts: Counter[str] = Counter()
+        earlier = self._earlier_readings() if imported else {}
+        alike = Counter(owner for _, owner in earlier.values())
+        by_name: dict[str, list[Person]] = defaultdict(list)
+        """Those who have nothing but a name, by that name."""
         for row in self._rows:
             try:
-                person = self._person(row, secret)
+                who = self._checked(row)
+                deposits = self._deposits(row)
             except InvalidCommandError as error:
                 faults.append(f"line {row.number}: {error}")
                 continue
-            people[person.account] = person
+            account, owner = _hidden(who.account_among(counts), secret), who
+            if account not in imported and row.number in earlier:
+                old_account, old_owner = earlier[row.number]
+                # A placeholder does not show that the account is this person's.
+                is_repeated = alike[old_owner] > 1 and old_owner.name != who.name
+                tells = not (is_repeated or all(map(PLACEHOLDER.fullmatch, old_owner)))
+                if tells and _hidden(old_account, secret) in imported:
+                    account, owner = _hidden(old_account, secret), old_owner
+            person = Person(
+                line=row.number,
+                name=who.name or who.detail or who.account,
+                detail=who.detail,
+                account=account,
+                deposits=deposits,
+                key_name=key_name(account, owner.name, owner.email, owner.id, secret),
+            )
+            people.append((row, who, person))
+            if not (who.account or who.detail):
+                by_name[who.name.casefold()].append(person)
             for what in filter(None, (person.detail, f"the account {person.account}")):
                 if (first := lines.setdefault(what.casefold(), row.number)) != row.number:
                     faults.append(f"line {row.number}: line {first} has {what} too; each person needs their own")
                     break
-        for first_one, *others in self._namesakes.values():
+        faults += self._check_namesakes(list(by_name.values()))
+        others = {*imported} - {person.account for _, _, person in people}
+        telling = self._columns.telling() if others else []
+        for row, who, person in people:
+            if not others or who.account or person.account in imported:
+                continue
+            possible = [*earlier.get(row.number, ())[:1], *self._possible_accounts(row, who, telling)]
+            if old := next(filter(others.__contains__, (_hidden(one, secret) for one in possible)), None):
+                faults.append(
+                    f"line {row.number}: an earlier import made the account {old} from other columns of such a row; "
+                    f"name the same columns again {HOW_TO_NAME}, or add a column account, with {old} if it is the same "
+                    f"person and {person.account} if not"
+                )
+        _refuse(faults)
+        if not people:
+            raise InvalidCommandError("the roster has column names, but no people")
+        return [person for _, _, person in people]
+
+    def _check_namesakes(self, groups: Sequence[Sequence[Person]]) -> list[str]:
+        """Adds notes, and returns faults. Each group has one name, and nothing else."""
+        faults = []
+        for first_one, *others in groups:
             named = f"{lines_named([first_one.line, *(one.line for one in others)])}: {first_one.name!r} is repeated"
             if any(other.deposits != first_one.deposits for other in others):
                 faults.append(f"{named}, with other amounts; tell these people apart by a column email or account")
             elif others:
                 self._notes.append(f"{named}; each row gets an account of its own")
-        if self._namesakes and (place := self._fields.get("id")) is not None:
-            by_name = {person.line for namesakes in self._namesakes.values() for person in namesakes}
-            if unused := [row.number for row in self._rows if row.number in by_name and row.cell(place)]:
+        if (place := self._fields.get("id")) is not None:
+            by_name = {person.line for namesakes in groups for person in namesakes}
+            numbered = (row.number for row in self._rows if ROW_NUMBER.fullmatch(row.cell(place)))
+            if unused := [line for line in numbered if line in by_name]:
                 self._notes.append(
                     f"{lines_named(unused)}: an id of up to three digits counts as a row number, so a namesake in "
                     "another roster would get the same account; add a column email to tell them apart"
                 )
-        _refuse(faults)
-        if not people:
-            raise InvalidCommandError("the roster has column names, but no people")
-        return list(people.values())
+        return faults
 
-    def _person(self, row: Row, secret: bytes | None) -> Person:
+    def _earlier_readings(self) -> dict[int, tuple[str, _Who]]:
+        """By line: the account that follows from the columns with the usual names, and its owner."""
+        readings = {}
+        counts: Counter[str] = Counter()
+        for row in self._rows:
+            with suppress(InvalidCommandError):  # No import has taken such a row.
+                if row.number > self._usual_line and any(who := self._read(row, self._usual)):
+                    readings[row.number] = who.account_among(counts), who
+        return readings
+
+    def _possible_accounts(self, row: Row, who: _Who, telling: Sequence[int]) -> Iterator[str]:
+        """Those that the row gives with other columns."""
+        cells = []
+        for place in telling:
+            with suppress(InvalidCommandError):
+                cells.append(self._cell(row, place))
+        pairs = [" ".join(pair) for one, other in pairwise(cells) for pair in ((one, other), (other, one))]
+        for name in dict.fromkeys((who.name, "", *cells, *pairs)):
+            for detail in dict.fromkeys((who.email, who.id, "", *cells)):
+                if name or detail:
+                    yield _Who(name, detail, "", "").account_among(Counter())
+
+    def _read(self, row: Row, places: Mapping[str, int]) -> _Who:
         if any(more := row.cells[len(self._names) :]):
             if self._fields.keys() != {"name"} or len(self._names) > 1 or re.search("[0-9@]", "".join(more)):
                 raise InvalidCommandError(
@@ -453,29 +571,23 @@ class _Table:
                     f"value in quotes if it contains {self._delimiter!r}"
                 )
             row = row._replace(cells=[", ".join(filter(None, row.cells))])  # Such as: Müller, Anna
-        cells = defaultdict(str, {field: self._cell(row, place) for field, place in self._fields.items()})
-        full_name = _full_name(cells["name"], cells["first"], cells["last"])
-        detail, account = _detail(cells), cells["account"]
-        name = full_name or detail or account
+        return _who({field: self._cell(row, place) for field, place in places.items()})
+
+    def _checked(self, row: Row) -> _Who:
+        who = _without_placeholders(self._read(row, self._fields))
+        name, account = who.name or who.detail or who.account, who.account
         if re.search("[?\ufffd]", name):
             raise InvalidCommandError(f"letters of {name!r} were lost; save the roster as CSV UTF-8 or as a workbook")
         if not plain_name(name):
-            raise InvalidCommandError("the row has no name; add it, or delete the row")
+            texts = (column for column, cell in zip(self._names, row.cells, strict=False) if _may_be_name(cell))
+            column = next((one for one in texts if one and not usual_field(one)), None)
+            how = f"; if another column has the names, give it {HOW_TO_NAME}, such as name={column}" if column else ""
+            raise InvalidCommandError(f"the row has no name; add it, or delete the row{how}")
         if account and IDENTIFIER_PATTERN.fullmatch(account) is None:
             raise InvalidCommandError(
                 f"{account!r} is not an account; use 1 to 36 of A-Z a-z 0-9 . _ : - or leave the cell empty"
             )
-        person = Person(line=row.number, name=name, detail=detail, account=account, deposits=self._deposits(row))
-        if not account and detail:
-            person.account = _account(full_name or detail.partition("@")[0], detail)
-        elif not account:
-            namesakes = self._namesakes[name.casefold()]
-            namesakes.append(person)
-            person.account = _account(name, f"{name}\n{len(namesakes)}")
-        if secret is not None:
-            person.account = pseudonym_of(secret, person.account)
-        person.key_name = key_name(person.account, full_name, cells["email"], _own_id(cells), secret)
-        return person
+        return who
 
     def _cell(self, row: Row, place: int) -> str:
         text = row.cell(place)

@@ -184,4 +184,10 @@ def test_with_pseudonyms_the_names_stay_on_this_machine(url, tmp_path):
     assert "an earlier roster gave" in run("account", "import", roster, "--pseudonyms", code=2).stderr
     roster.write_text("name\nNamed\n", encoding="utf-8")
     run("account", "import", roster)
-    assert "is a second account" in run("account", "import", roster, "--pseudonyms").stderr
+    assert "leave out --pseudonyms" in run("account", "import", roster, "--pseudonyms", code=2).stderr
+    roster.write_text("name,Pupil\nnick,Kim\n", encoding="utf-8")
+    (kim,) = imported("--column", "name=Pupil")["people"]
+    assert imported("--column", "name=Pupil")["new_deposits"] == 0
+    for more in ((), ("--pseudonyms",)):
+        assert f"made the account {kim['account']}" in run("account", "import", roster, *more, code=2).stderr
+    assert ",Kim," in run("ranking", "--in", "USD", "--roster", roster, "--column", "name=Pupil", "-o", "csv").stdout

@@ -100,7 +100,7 @@ def test_what_is_in_doubt_is_refused():
         ('name,USD\nA,"9,500 $"', (), "can mean 9500 or 9.5"),
         ("name;USD\nA;9,500", (), "can mean 9500 or 9.5"),
         ("name,USD\n,5", (), "has no name"),
-        ("name\n---", (), "has no name"),
+        ("name\nA\n---", (), "has no name"),
         ("name\n??", (), "were lost"),
         ("name\n#N/A", (), "cell A2 holds the error"),
         ("name,account\nA,*", (), "is not an account"),
@@ -236,6 +236,84 @@ def test_the_name_of_a_key_is_valid_and_does_not_show_the_person():
     (person,) = read(f"name,email,id,account\nAnna,am@example.edu,7001,{'x' * 36}").people
     assert KEY_NAME_PATTERN.fullmatch(person.key_name)
     assert re.fullmatch(r"roster:x+@[0-9a-f.]+", person.key_name)
+
+
+CLASSROOM = (
+    'identifier,github_username,github_id,name\n"Roe, Ann",ar,2501,\n"Doe, Ben",bd,2502,benbo\n"Li, Cy",cl,2503,'
+)
+CHOICES = {
+    "GitHub Classroom": (CLASSROOM, ["Roe, Ann/", "Doe, Ben/", "Li, Cy/"]),
+    "with ids": ("identifier,name\ns4711,\ns4712,Ben", ["s4711/s4711", "Ben/s4712"]),
+    "with addresses": ("identifier,name\na@x.edu,\nb@x.edu,Ben", ["a@x.edu/a@x.edu", "Ben/b@x.edu"]),
+    "Microsoft Forms": (
+        "ID,Email,Name,Your name,Your email address\n1,anonymous,,Ann,a@x.edu\n2,anonymous,,Ben,b@x.edu",
+        ["Ann/a@x.edu", "Ben/b@x.edu"],
+    ),
+    "Google Forms": (
+        "Timestamp,Username,What is your first name?,Last name (as on your card)\n1/2/26,a@x.edu,Ann,Roe",
+        ["Ann Roe/a@x.edu"],
+    ),
+    "one value for all": ("Person,Name2,email\nx,Ann,t@x.edu\nx,Ben,t@x.edu\nx,Cy,t@x.edu", ["Ann/", "Ben/", "Cy/"]),
+    "one of two is empty": ("Name,Full name,email\n,Ann,n/a\n,Ben,n/a\n,Cy,c@x.edu", ["Ann/", "Ben/", "Cy/c@x.edu"]),
+    "a role in each row": ("Your name,Role\nAnn,Student\nBen,Student", ["Ann/", "Ben/"]),
+    "a family": ("Name;Vorname\nRoe;Ann\nRoe;Ben\nRoe;Cy", ["Ann Roe/", "Ben Roe/", "Cy Roe/"]),
+    "numbered empty rows": ("No,Name,Paid\n1,Ann,TRUE\n2,,FALSE", ["Ann/"]),
+}
+
+
+@pytest.mark.parametrize("source", CHOICES)
+def test_columns_are_chosen_by_what_they_hold(source):
+    text, people = CHOICES[source]
+    assert [f"{one.name}/{one.detail}" for one in read(text).people] == people
+
+
+def people_of(text, *columns, imported=(), secret=None):
+    return read_roster(
+        text.encode(), ASSETS, (), None, columns, [one.account for one in imported], secret=secret
+    ).people
+
+
+def test_the_user_names_the_columns():
+    (ann,) = people_of("Class 7b\n学生;Contact;Name\nAnn;a@x.edu;Roe", "name=学生", "E-mail = contact")
+    assert (ann.name, ann.detail) == ("Ann", "a@x.edu")
+    assert len(people_of("name,email\nAnn,home@x.edu\nBen,home@x.edu", "email=")) == 2
+
+
+def test_nobody_is_skipped_or_guessed():
+    for text, columns, words in (
+        ("name,Pupil\n,Ann\nBen,Ben", (), "line 2: the row has no name; .* such as name=Pupil"),
+        ("name,Number\n,4711\nBen,4712", (), "line 2: the row has no name"),
+        (CLASSROOM, ("name=name",), "line 2: the row has no name.*\nline 4: "),
+        ("Ann,student\nBen,student\nCy,student\nDi,student", (), "has no name"),
+        ("Ann\nBen\nName\nOle\nZoe", (), "lines 1, 2: people seem to stand above"),
+        ("Ann,a@x.edu\nname,email\nBen,b@x.edu", (), "line 1: people seem to stand above"),
+        ("Name 1,Name 2\nAnn,Ben", (), "mean the same; .* name=Name 2"),
+        ("name,email\nAnn,a@x.edu\nAnn,a@x.edu\nAnn,a@x.edu", (), "line 2 has a@x.edu too"),
+        ("name\nAnn", ("name=Pupil",), "no such column; the columns are 'name'"),
+        ("name\nAnn", ("Pupil",), "expected a field and a column"),
+    ):
+        with pytest.raises(InvalidCommandError, match=words):
+            people_of(text, *columns)
+
+
+@pytest.mark.parametrize("secret", [None, b"secret"])
+def test_other_columns_never_give_a_second_account(secret):
+    (ben,) = people_of("name\nbenbo", secret=secret)  # Release 0.4 gave only this account.
+    for columns in ((), ("name=github_username",)):
+        again = people_of(CLASSROOM, *columns, imported=[ben], secret=secret)[1]
+        assert (again.account, again.key_name) == (ben.account, ben.key_name)
+    for one, other in (((), ("name=github_username",)), (("id=github_id",), ()), (("name=github_username",), ())):
+        first = people_of(CLASSROOM, *one, secret=secret)
+        assert people_of(CLASSROOM, *one, imported=first, secret=secret) == first
+        with pytest.raises(InvalidCommandError, match=f"line 2: an earlier import made the account {first[0].account}"):
+            people_of(CLASSROOM, *other, imported=first, secret=secret)
+    # A placeholder does not show whose the account is.
+    nameless = people_of("name\nanonymous", "name=name", secret=secret)
+    with pytest.raises(InvalidCommandError, match="an earlier import made"):
+        people_of("name,Your name\nanonymous,Ann", imported=nameless, secret=secret)
+    nameless = people_of("name\nx\nx\nx", "name=name", secret=secret)
+    with pytest.raises(InvalidCommandError, match="an earlier import made"):
+        people_of("name,Your name\nx,Ann\nx,Ben\nx,Cy", imported=nameless, secret=secret)
 
 
 def test_the_sheet_with_people_is_found_in_a_workbook():

@@ -29,7 +29,7 @@ from raftbook.serving.doors.v1.reading.query import ASSET, Query, settle_read
 from raftbook.serving.group.owners import KnownKey, Owners
 from raftbook.serving.group.ranking import Ranking, Valuation
 from raftbook.serving.group.reader import read_roster_apart
-from raftbook.serving.group.roster import REFERENCE_PREFIX, Roster, check_owners, mark_done
+from raftbook.serving.group.roster import REFERENCE_PREFIX, Person, Roster, check_owners, mark_done
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.events import TransferEvent
@@ -48,11 +48,15 @@ _IS_OFF: Final = (
 
 
 class RosterFile(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
-    """`file` is a table or a workbook. `deposits` are amounts for everybody, such as 1000USD."""
+    """`file` is a table or a workbook. `deposits` are amounts for everybody, such as 1000USD.
+
+    `columns` name the columns that say who a person is, such as name=identifier.
+    """
 
     file: bytes
     deposits: list[str] = []
     sheet: str | None = None
+    columns: list[str] = []
 
 
 class GroupHandlers(Handlers):
@@ -124,9 +128,6 @@ class GroupHandlers(Handlers):
         given = await read_document(request, self._desk.limits, RosterFile)
         await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
         assets = {name: asset.decimals for name, asset in assets_of(self._reads.state).items()}
-        async with self._one_reader:
-            roster = await read_roster_apart(given.file, assets, given.deposits, given.sheet)
-        check_owners(roster, _owners(self._reads.state, roster))
         earlier: dict[tuple[str, str], str] = {}
 
         def add(transfer: TransferEvent) -> None:
@@ -134,6 +135,10 @@ class GroupHandlers(Handlers):
                 earlier[transfer.account, transfer.reference] = number_text(transfer.amount)
 
         is_complete = await self._each_transfer(add, self._reads.state.index)
+        imported = list(_owners(self._reads.state, []).imported(earlier))
+        async with self._one_reader:
+            roster = await read_roster_apart(given.file, assets, given.deposits, given.sheet, given.columns, imported)
+        check_owners(roster, _owners(self._reads.state, roster.people))
         mark_done(roster, earlier, is_complete=is_complete)
         return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes}, None)
 
@@ -153,12 +158,12 @@ class GroupHandlers(Handlers):
             question = msgspec.structs.replace(question, cursor=page.cursor)
 
 
-def _owners(state: State, roster: Roster) -> Owners:
+def _owners(state: State, people: list[Person]) -> Owners:
     keys = (
         KnownKey(key.key_id, key.name, key.role is Role.TRADE, key.accounts, key.revoked_at is not None)
         for key in api_keys_of(state).values()
     )
-    funded = (person.account for person in roster.people if balances_of(state, person.account))
+    funded = (person.account for person in people if balances_of(state, person.account))
     return Owners((one.fee_account for one in instruments_of(state).values()), keys, funded)
 
 

@@ -21,10 +21,11 @@ const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity
 export function groupView(venue, credentials) {
   const file = element("input", { type: "file", name: "roster" });
   const deposits = element("input", { name: "deposits", placeholder: "1000USD 10ACME", spellcheck: "false", autocapitalize: "off" });
+  const columns = element("input", { name: "columns", placeholder: "name=Pupil; email=Contact", spellcheck: "false", autocapitalize: "off" });
   const address = element("input", { name: "address", value: location.origin, spellcheck: "false", autocapitalize: "off" });
   /** @param {string} label @param {string} hint @param {HTMLElement} input */
   const entry = (label, hint, input) => element("label", { class: "entry" }, element("span", {}, label, element("small", {}, hint)), input);
-  const form = element("div", { class: "roster" }, entry("Roster", "CSV or a workbook", file), entry("For everybody", "optional", deposits), entry("Address of the trading page", "for the links", address));
+  const form = element("div", { class: "roster" }, entry("Roster", "CSV or a workbook", file), entry("Columns", "optional", columns), entry("For everybody", "optional", deposits), entry("Address of the trading page", "for the links", address));
   const report = element("p", { class: "roster-report", role: "status" });
   /** @type {Table<Member>} */
   const table = new Table({
@@ -62,7 +63,7 @@ export function groupView(venue, credentials) {
     clear();
     try {
       const page = pageOf(address.value);
-      const { people, notes } = await plan(venue, credentials.key, file.files?.[0], deposits.value);
+      const { people, notes } = await plan(venue, credentials.key, file.files?.[0], deposits.value, columns.value);
       const work = people.flatMap(workFor);
       table.show(people);
       if (isForReal) await send(venue, work).finally(() => table.show(people));
@@ -96,9 +97,10 @@ function pageOf(text) {
  * @param {Key | null} admin
  * @param {File | undefined} file
  * @param {string} deposits
+ * @param {string} columns
  * @returns {Promise<{people: Member[], notes: string[]}>}
  */
-async function plan(venue, admin, file, deposits) {
+async function plan(venue, admin, file, deposits, columns) {
   if (file === undefined) throw new Error("choose the file of a roster first");
   if (file.size > LARGEST_FILE_BYTES) throw new Error("this file is too large for a roster; save its sheet as CSV");
   const bytes = await file.arrayBuffer().catch(() => {
@@ -107,8 +109,10 @@ async function plan(venue, admin, file, deposits) {
   const encoded = btoa(Array.from(new Uint8Array(bytes), (byte) => String.fromCharCode(byte)).join(""));
   // An amount ends with its asset, so "1 000 USD, 10 ACME" has two.
   const amounts = deposits.trim().split(/(?<=[A-Za-z]\d*)[\s,;]+/).filter(Boolean);
+  const named = columns.split(/[;,](?=[^;,=]*=)/).filter((text) => text.trim() !== "");
   const { document: listed, node } = await venue.api.get("/v1/keys?consistency=linearizable");
-  const { people, notes } = await venue.api.post(node, "/v1/roster", JSON.stringify({ file: encoded, deposits: amounts }));
+  // A node of an earlier release refuses the field `columns`.
+  const { people, notes } = await venue.api.post(node, "/v1/roster", JSON.stringify({ file: encoded, deposits: amounts, columns: named.length > 0 ? named : undefined }));
   const keys = admin === null ? null : await keysOf(people, admin, listed);
   return { people: people.map((person) => ({ ...person, key: keys?.get(person.account) })), notes };
 }

@@ -13,6 +13,10 @@ const NAME_PREFIX = "roster:";
  */
 export async function keysOf(people, admin, listed) {
   const source = await crypto.subtle.importKey("raw", fromBase64Url(admin.secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  const accounts = new Set(listed.flatMap((key) => key.accounts));
+  for (const { line, account } of people) {
+    if (accounts.has(await pseudonymOf(source, account))) throw new Error(`line ${line}: an earlier import gave a pseudonym; use raftbook account import with --pseudonyms`);
+  }
   /** @type {Map<string, GroupKey>} */
   const found = new Map();
   for (const { key_id: keyId, name, accounts: its, public_key: known, revoked_at: revokedAt = null } of listed) {
@@ -29,6 +33,12 @@ export async function keysOf(people, admin, listed) {
     found.set(account, { state: "new", keyId, text, command });
   }
   return found;
+}
+
+/** As in raftbook/serving/group/pseudonyms.py. @param {CryptoKey} source @param {string} account */
+async function pseudonymOf(source, account) {
+  const hash = await crypto.subtle.sign("HMAC", source, new TextEncoder().encode(`raftbook-pseudonym-v1\n${account.toLowerCase()}`));
+  return `trader-${toHex(new Uint8Array(hash)).slice(0, 10)}`;
 }
 
 /** @param {CryptoKey} source @param {string} keyId */

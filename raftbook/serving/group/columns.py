@@ -1,0 +1,255 @@
+"""Chooses the columns of a roster that say who a person is: by their names, and by what they hold."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
+from typing import Final
+
+from anyascii import anyascii
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.rows import Row, plain_name
+from raftbook.serving.group.gradebooks import why_no_person
+
+ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
+"""Such an id may change when a row is inserted."""
+PLACEHOLDER: Final = re.compile(
+    r"\W*|n[/.]a\.?|(?-i:null|NULL|nan|NaN)|none|false|unknown|tb[ad]|an[oó]n[yi]m\w*|"
+    r"not? (name|e-?mail|given|set|provided)",
+    re.IGNORECASE,
+)
+"""What a cell holds in place of a value."""
+HOW_TO_NAME: Final = "with --column, or under Columns on the page"
+
+_SPELLINGS: Final = {
+    "name": "name names fullname displayname student students studentname participant participantname person player "
+    "member lastnamefirstname nom nombre nome naam teilnehmer xingming",
+    "first": "first firstname givenname forename vorname prenom voornaam",
+    "last": "last lastname surname familyname nachname familienname nomdefamille apellido apellidos cognome achternaam",
+    "email": "email mail emailaddress mailaddress emailadresse courriel correo",
+    "id": "id idnumber studentid studentnumber sisuserid matrikelnummer",
+    "account": "account accountname konto",
+}
+"""The accounts of earlier imports follow from these. Add no word, since `usual_places` must stay as it is."""
+_FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
+_OF_NAMES: Final = ("name", "first", "last")
+_NAMEABLE: Final = (*_OF_NAMES, "email", "id")
+_FILLERS: Final = re.compile(
+    r"\(.*\)|[0-9]+|\b(please|enter|what|is|your|s|student|school|university|full|legal|preferred|deine?|ihre?|votre|tu)\b"
+)
+"""The words that a form puts around the name of a field."""
+_LOGINS: Final = ("identifier", "username", "login", "userid", "netid", "githubusername")
+"""Such a column may hold names, e-mail addresses or ids. The first one is the best."""
+_FEWEST_ALIKE: Final = 3
+"""If a column has one value in this many rows, and no other value, that is a placeholder."""
+_LABEL_CELLS: Final = 3
+_MOST_TELLING: Final = 6
+
+
+def usual_field(name: str) -> str | None:
+    return _FIELDS.get(plain_name(anyascii(name)))
+
+
+def _field_asked_for(name: str) -> str | None:
+    """`name` for `What is your name?`."""
+    return usual_field(name) or usual_field(_FILLERS.sub("", anyascii(name[:200]).lower().replace("_", " ")))
+
+
+def usual_names(cells: Iterable[str]) -> int:
+    """How many fields the cells name by their usual names."""
+    return len({*map(usual_field, cells)} - {None})
+
+
+def known_names(cells: Sequence[str], named: Mapping[str, str]) -> int:
+    """How well the cells fit as the column names. Those that the user has `named` count most."""
+    plain = {*map(plain_name, cells)} - {""}
+    fields = {*map(_field_asked_for, cells)} - {None}
+    given = plain.intersection(map(plain_name, named.values()))
+    return len(fields) + (not plain.isdisjoint(_LOGINS)) + 2 * len(_SPELLINGS) * len(given)
+
+
+def named_columns(texts: Sequence[str]) -> dict[str, str]:
+    """The name of a column by its field, from texts such as `name=Your name`. An empty name means no column."""
+    named: dict[str, str] = {}
+    for text in texts:
+        field, equals, column = map(str.strip, text.partition("="))
+        field = usual_field(field) or ""
+        if not equals or field not in _NAMEABLE or field in named:
+            raise InvalidCommandError(
+                f"the column {text[:80]!r}: expected a field and a column, such as name=identifier; the fields are "
+                f"{', '.join(_NAMEABLE)}, and each may be given once"
+            )
+        named[field] = column
+    return named
+
+
+def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:
+    """The columns by their usual names alone, whatever they hold. Releases up to 0.4 have read these."""
+    places: dict[str, int] = {}
+    ids = [place for place, name in enumerate(names) if usual_field(name) == "id"]
+    for place, name in enumerate(names):
+        if field := usual_field(name):
+            places.setdefault(field, _best_id(ids, names, rows) if field == "id" else place)
+    return places
+
+
+def _best_id(places: Sequence[int], names: Sequence[str], rows: Sequence[Row]) -> int:
+    """Canvas has two ids. The order of the columns must not choose one, since accounts follow from it."""
+
+    def rank(place: int) -> tuple[bool, int]:
+        only_numbers_rows = all(ROW_NUMBER.fullmatch(row.cell(place) or "0") for row in rows)
+        return only_numbers_rows, list(_FIELDS).index(plain_name(anyascii(names[place])))
+
+    return min(places, key=rank)
+
+
+def _has_label(row: Row) -> bool:
+    return any(why_no_person(cell, "") for cell in islice(filter(None, row.cells), _LABEL_CELLS))
+
+
+class Columns:
+    """`places` has the column of each field. Raises InvalidCommandError if the choice is in doubt."""
+
+    def __init__(self, names: Sequence[str], rows: Sequence[Row], named: Mapping[str, str]) -> None:
+        self._names, self._all_rows, self._named = names, rows, named
+        self._rows = [row for row in rows if row.cells != names and not _has_label(row)] or rows
+        self._filled: dict[int, dict[int, str]] = {}
+        self.places = {field: self._named_place(field, column) for field, column in named.items() if column}
+        self._closed = set(named)
+        """The fields that get no column by its name or its values."""
+        if named.get("name") or (named.get("first") and named.get("last")):
+            self._closed.update(_OF_NAMES)
+        for field in ("account", "first", "last", "name"):
+            self._take_usual(field)
+        self._take_better_names()
+        for field in ("email", "id"):
+            self._take_usual(field)
+        self._take_better_email()
+        self._take_login()
+
+    def notes(self) -> list[str]:
+        """Names each column that is not read as its name says."""
+        notes = [
+            f"column {self._names[place]!r} is read as {field}"
+            for field, place in self.places.items()
+            if usual_field(self._names[place]) != field and field not in self._named
+        ]
+        for place, name in enumerate(self._names):
+            is_skipped = place not in self.places.values() and any(row.cell(place) for row in self._rows)
+            if is_skipped and (field := usual_field(name)):
+                why = "one id is enough" if field == "id" else "another column is read"
+                notes.append(f"column {name!r} skipped: {why if self._tells(place) else 'it tells nobody apart'}")
+        return notes
+
+    def telling(self) -> list[int]:
+        """The first columns that differ in most rows, and so could say who a person is."""
+        found = (
+            place
+            for place in range(len(self._names))
+            if 2 * len({cell for cell in self._values(place).values() if not ROW_NUMBER.fullmatch(cell)})
+            > len(self._rows)
+        )
+        return list(islice(found, _MOST_TELLING))
+
+    def _values(self, place: int) -> dict[int, str]:
+        """The cells with a value, by their lines."""
+        if place not in self._filled:
+            self._filled[place] = {
+                row.number: cell
+                for row in self._rows
+                # A damaged cell counts, so that its row is refused with the reason.
+                if not PLACEHOLDER.fullmatch(cell := row.cell(place)) or place in row.faults or "?" in cell
+            }
+        return self._filled[place]
+
+    def _tells(self, place: int) -> bool:
+        values = self._values(place)
+        is_alike = len(values) == len(self._rows) >= _FEWEST_ALIKE and len({*values.values()}) == 1
+        return bool(values) and not is_alike
+
+    def _lines(self, places: Iterable[int | None]) -> set[int]:
+        """Those that have a value in one of these columns."""
+        return {line for place in places if place is not None for line in self._values(place)}
+
+    def _free(self) -> list[int]:
+        return [place for place in range(len(self._names)) if place not in self.places.values()]
+
+    def _named_place(self, field: str, column: str) -> int:
+        found = [place for place, name in enumerate(self._names) if name and plain_name(name) == plain_name(column)]
+        if not found:
+            listed = ", ".join(map(repr, filter(None, self._names[:30])))
+            raise InvalidCommandError(f"{field}={column[:80]}: there is no such column; the columns are {listed}")
+        found = [place for place in found if self._tells(place)] or found[:1]
+        if len(found) > 1:
+            raise InvalidCommandError(f"{field}={column}: two columns have this name; rename one of them")
+        return found[0]
+
+    def _only(self, field: str, places: Sequence[int]) -> int:
+        if field in _OF_NAMES:  # Beside names, a column `Student` may have numbers.
+            places = [at for at in places if any(map(str.isalpha, "".join(self._values(at).values())))] or places
+        if len(places) > 1:
+            one, other = (self._names[place] for place in places[:2])
+            how = f", or choose one {HOW_TO_NAME}: {field}={other}" * (field in _NAMEABLE)
+            raise InvalidCommandError(f"the columns {one!r} and {other!r} mean the same; delete one of them{how}")
+        return places[0]
+
+    def _take_usual(self, field: str) -> None:
+        found = [place for place in self._free() if usual_field(self._names[place]) == field]
+        if field == "account":
+            found = [place for place in found if any(row.cell(place) for row in self._all_rows)]
+        else:
+            # A family has one last name. And if all rows have one name and one address, a person is repeated.
+            has_names = any(self._tells(self.places[one]) for one in _OF_NAMES if one in self.places)
+            may_repeat = field in ("first", "last") or has_names == (field == "name")
+            found = [place for place in found if (self._values(place) if may_repeat else self._tells(place))]
+        if found and field not in self._closed:
+            is_id = field == "id"
+            self.places[field] = _best_id(found, self._names, self._all_rows) if is_id else self._only(field, found)
+
+    def _asked_for(self, field: str) -> list[int]:
+        names = self._names
+        found = (at for at in self._free() if not usual_field(names[at]) and _field_asked_for(names[at]) == field)
+        return [] if field in self._closed else [place for place in found if self._tells(place)]
+
+    def _take_better_names(self) -> None:
+        """A form without a login leaves its own column empty, and asks for the name in another one."""
+        asked = {field: found for field in _OF_NAMES if (found := self._asked_for(field))}
+        lines = self._lines(place for found in asked.values() for place in found)
+        if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):
+            self._set_names({field: self._only(field, found) for field, found in asked.items()})
+
+    def _set_names(self, places: Mapping[str, int]) -> None:
+        self.places = {field: place for field, place in self.places.items() if field not in _OF_NAMES} | dict(places)
+
+    def _logins(self) -> list[int]:
+        by_name = {plain_name(self._names[place]): place for place in self._free()}
+        return [by_name[name] for name in _LOGINS if name in by_name and self._tells(by_name[name])]
+
+    def _has_emails(self, place: int) -> bool:
+        return 2 * sum("@" in cell for cell in self._values(place).values()) > len(self._rows)
+
+    def _take_better_email(self) -> None:
+        known = len(self._lines([self.places.get("email")]))
+        for places in (self._asked_for("email"), *([place] for place in self._logins())):
+            found = list(filter(self._has_emails, places))
+            if "email" not in self._closed and len(self._lines(found)) > known:
+                self.places["email"] = self._only("email", found)
+                return
+
+    def _take_login(self) -> None:
+        """In GitHub Classroom, everybody has an `identifier`, but only some have a `name`."""
+        ids = self._values(self.places["id"]) if "id" in self.places else {}
+        own_ids = {line for line, cell in ids.items() if not ROW_NUMBER.fullmatch(cell)}
+        known = own_ids | self._lines(map(self.places.get, (*_OF_NAMES, "email", "account")))
+        for place in self._logins():
+            values = self._values(place)
+            if values.keys() <= known or not known <= values.keys():
+                continue
+            are_ids = all(re.search("[0-9]", cell) and not ROW_NUMBER.fullmatch(cell) for cell in values.values())
+            if are_ids and not own_ids and "id" not in self._closed:
+                self.places["id"] = place
+            elif self._closed.isdisjoint(_OF_NAMES):
+                self._set_names({"name": place})
+            return
