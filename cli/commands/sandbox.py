@@ -67,6 +67,10 @@ def _limits(default: str) -> Any:
     return options.choice("--limits", ["none", "binance"], explanation, default=default)
 
 
+def _ports(name: str, explanation: str) -> Any:
+    return options.number(name, f"{explanation} Repeat it for more ports.", metavar="PORT")
+
+
 @app.command(context_settings={"allow_extra_args": True})
 @options.grouped
 def sandbox(
@@ -101,21 +105,27 @@ def run(
     command: list[str] = typer.Argument(metavar="COMMAND...", help="The program and its arguments, after `--`."),
     port: int = options.number("--port", "The port of the first node. Default: a free one.", least=0, default=0),
     limits: str = _limits("binance"),
+    reach: list[int] | None = _ports(
+        "--reach", "Let the program reach this port of 127.0.0.1, such as its database's."
+    ),
+    publish: list[int] | None = _ports("--publish", "Open this port of the program on 127.0.0.1, such as its page's."),
 ) -> None:
     """Runs a program for Binance against a new sandbox, unchanged, and exits with the program's code.
 
-    Binance's host names lead to the sandbox. The program reaches nothing else, so it cannot trade at the real Binance,
-    even with a real key. This needs Linux.
+    Binance's host names lead to the sandbox. The program reaches nothing else but the ports of --reach, so it cannot
+    trade at the real Binance, even with a real key. This needs Linux.
     """
     from raftbook.sandbox.enclosure import namespace
-    from raftbook.sandbox.enclosure.command import enclosed, run_command
+    from raftbook.sandbox.enclosure.command import check_ports, enclosed, run_command
     from raftbook.sandbox.handle import Sandbox
 
     namespace.check_system()
+    ports = reach or [], publish or []
+    check_ports(*ports)
     if shutil.which(command[0]) is None:
         tell(_why_not_found(command[0]))
         raise typer.Exit(_NOT_FOUND)
-    with Sandbox(**market.asked(port, limits)._asdict()) as opened, enclosed(opened) as environment:
+    with Sandbox(**market.asked(port, limits)._asdict()) as opened, enclosed(opened, command, *ports) as environment:
         for note in opened.notes:
             tell(note)
         tell(f"the sandbox is open, with seed {opened.seed}; its trading page is {opened.url}/")

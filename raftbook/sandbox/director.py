@@ -101,7 +101,7 @@ class Director:
     async def _open(self, *node_ids: str, beginning: Path | None) -> None:
         plan, source = self.plan, beginning and str(beginning)
         await self._nodes.call(node_ids, "expect_faults", bool(self._faults.waiting(time.monotonic())))
-        settings = dumps(plan.config), plan.values, plan.seed, self._has_limits
+        settings = dumps(plan.config), plan.values, plan.seed, plan.rate_limits, self._has_limits
         await self._nodes.call(node_ids, "open", *settings, self._resets, source)
         self._nodes.serving.update(node_ids)
 

@@ -12,6 +12,7 @@ SPOT_HOSTS: Final = (
     *(f"demo-{name}.binance.com" for name in ("api", "stream", "ws-api")),
     *(f"{name}.binance.vision" for name in ["testnet", "api1.testnet", "stream.testnet", "ws-api.testnet"]),
     *(f"data-{name}.binance.vision" for name in ("api", "stream")),
+    *(f"{name}.binance.us" for name in ("api", "stream", "ws-api")),
 )
 DERIVATIVE_HOSTS: Final = (
     *(
@@ -21,5 +22,5 @@ DERIVATIVE_HOSTS: Final = (
     *(f"demo-{name}.binance.com" for name in ("fapi", "dapi")),
     *(f"{name}.binancefuture.com" for name in ("testnet", "fstream", "dstream")),
 )
-HOSTS: Final = (*SPOT_HOSTS, *DERIVATIVE_HOSTS, "www.binance.com", "data.binance.vision")
+HOSTS: Final = (*SPOT_HOSTS, *DERIVATIVE_HOSTS, "www.binance.com", "www.binance.us", "data.binance.vision")
 PORTS: Final = (443, 9443)

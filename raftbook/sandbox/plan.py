@@ -38,6 +38,7 @@ from raftbook.sandbox.market.markets import (
     usual_rules,
     values_of,
 )
+from raftbook.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 from raftbook.sandbox.options import Options
 from raftbook.trials.processes.local_cluster import are_free, free_ports
 from raftbook.vocabulary.commands import AddInstrument, SetAccountLimits
@@ -72,6 +73,7 @@ class Plan(NamedTuple):
     seed: int
     is_still: bool
     speed: float
+    rate_limits: tuple[Limit, ...]
 
 
 def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> Plan:
@@ -88,9 +90,9 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     if limits.storage_reserve_bytes == LimitsConfig().storage_reserve_bytes:
         limits = replace(limits, storage_reserve_bytes=_RESERVE_BYTES)
     if options.exchange_info is not None:
-        rules = read_exchange_info(Path(options.exchange_info), wanted)
+        rules, rate_limits = read_exchange_info(Path(options.exchange_info), wanted)
     else:
-        rules = Rules(tuple(usual_rules()))
+        rules, rate_limits = Rules(tuple(usual_rules())), USUAL_LIMITS
     rules_by_instrument = {instrument_of(one): one for one in rules.symbols}
     instruments = list(rules_by_instrument if markets is None else markets.instruments)
     may_add = markets is None and options.exchange_info is None
@@ -123,7 +125,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     )
     prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
     seed = secrets.randbelow(1_000_000) if options.seed is None else options.seed
-    return Plan(config, pairs, values, prices, recordings, seed, options.still, options.speed)
+    return Plan(config, pairs, values, prices, recordings, seed, options.still, options.speed, rate_limits)
 
 
 def _read_config(name: str) -> Config:

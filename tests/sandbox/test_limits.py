@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftbook.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 from raftbook.sandbox.nodes.limits import FIRST_BAN_S, REFUSALS_UNTIL_BAN, BinanceLimits
 from raftbook.sandbox.weights import weight_of
 from raftbook.serving.doors.binance.common.errors import BinanceError
@@ -14,10 +15,15 @@ from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME
 
 
 class Exchange:
-    def __init__(self, *, is_enforced=True):
+    def __init__(self, limits=USUAL_LIMITS, *, is_enforced=True):
         self.now, self.trades = 600.0, []
         self.limits = BinanceLimits(
-            is_enforced=is_enforced, clock=lambda: self.now, new_trades=lambda: self.trades, note_unknown=print
+            limits,
+            is_enforced=is_enforced,
+            clock=lambda: self.now,
+            new_trades=lambda: self.trades,
+            note_unknown=print,
+            note_ban=print,
         )
 
     def refusal(self, name="depth", limit="5000"):
@@ -93,15 +99,44 @@ def test_an_order_weighs_only_if_it_fails():
 
 def test_only_the_first_trade_of_an_order_makes_room_for_another():
     exchange = Exchange()
-    exchange.limits.count_orders("bot", 50)
+    exchange.limits.count_orders("bot", 100)
     exchange.limits.count_orders("other", 1)
-    with pytest.raises(BinanceError, match="current limit is 50 orders per 10 SECOND"):
+    with pytest.raises(BinanceError, match="current limit is 100 orders per 10 SECOND"):
         exchange.limits.count_orders("bot", 1)
     exchange.trades = [SimpleNamespace(maker_order_id=1, maker_account="bot", taker_order_id=2, taker_account="t")] * 2
     exchange.limits.count_orders("bot", 1)
     exchange.now += 10
     headers = exchange.limits.headers(None, "bot")
-    assert (headers["X-MBX-ORDER-COUNT-10S"], headers["X-MBX-ORDER-COUNT-1D"]) == ("0", "50")
+    assert (headers["X-MBX-ORDER-COUNT-10S"], headers["X-MBX-ORDER-COUNT-1D"]) == ("0", "100")
+
+
+def test_an_account_has_200_000_unfilled_orders_a_day():
+    exchange = Exchange()
+    for _ in range(2_000):
+        exchange.limits.count_orders("bot", 100)
+        exchange.now += 10
+    with pytest.raises(BinanceError, match="current limit is 200000 orders per 1 DAY"):
+        exchange.limits.count_orders("bot", 1)
+
+
+def test_other_limits_are_listed_counted_and_enforced():
+    given = [("REQUEST_WEIGHT", 300, "SECOND", 5), ("ORDERS", 7, "HOUR", 1), ("CONNECTIONS", 0, "DAY", 1)]
+    exchange = Exchange([Limit(*one) for one in given])
+    limits = exchange.limits
+    assert [
+        (one["rateLimitType"], one["limit"], one["interval"], one["intervalNum"]) for one in limits.listed(None)
+    ] == given
+    assert [exchange.refusal(), exchange.refusal()] == [None, (429, 5)]
+    limits.count_orders("bot", 7)
+    assert limits.headers(None, "bot") == {
+        "X-MBX-USED-WEIGHT": "500",
+        "X-MBX-USED-WEIGHT-5S": "500",
+        "X-MBX-ORDER-COUNT-1H": "7",
+    }
+    with pytest.raises(BinanceError, match="7 orders per 1 HOUR"):
+        limits.count_orders("bot", 1)
+    with pytest.raises(BinanceError, match="0 per '1 DAY'"):
+        limits.count_connection(is_for_requests=False)
 
 
 def test_connections_are_limited():

@@ -66,6 +66,18 @@ def test_the_nodes_get_the_filters_of_each_symbol_that_is_like_binances(plan, op
     assert {one.symbol: len(one.filters) for one in rules.symbols} == counts
 
 
+def test_the_rate_limits_of_a_file_replace_those_of_their_kind(plan, tmp_path):
+    def limits(**changes):
+        limit = {"rateLimitType": "ORDERS", "interval": "SECOND", "intervalNum": 10, "limit": 70} | changes
+        info = {"symbols": [symbol("NEW", "USDT", "1", "1")], "rateLimits": [limit]}
+        (tmp_path / "own.json").write_text(json.dumps(info))
+        return [(one.kind, one.most, one.seconds) for one in plan(exchange_info="own.json").rate_limits]
+
+    assert limits() == [("ORDERS", 70, 10), ("REQUEST_WEIGHT", 6_000, 60), ("RAW_REQUESTS", 300_000, 300)]
+    with pytest.raises(RaftbookError, match=r"rateLimits\[0\].intervalNum"):
+        limits(intervalNum=0)
+
+
 def test_recorded_prices_bring_their_own_symbol(plan):
     planned = plan(prices=("XRP_ETH-1m.csv",))
     assert planned.prices == {"BTCUSDT": 60_000, "ETHUSDT": 3_000, "ETHBTC": 0.05, "XRPETH": 0.00141342}

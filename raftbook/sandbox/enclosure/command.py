@@ -14,8 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.errors import AddressInUseError, ConfigError
 from raftbook.sandbox.enclosure import namespace
-from raftbook.sandbox.enclosure.trust import trusting, write_certificates
+from raftbook.sandbox.enclosure.relay import Way
+from raftbook.sandbox.enclosure.trust import add_to_lists, trusting, write_certificates
 from raftbook.sandbox.handle import Sandbox
 from raftbook.sandbox.hosts import HOSTS, PORTS
 
@@ -24,34 +26,88 @@ _BY_SIGNAL: Final = 128
 _SET_SIGNAL_AT_PARENTS_END: Final = 1
 _ADOPT_ORPHANS: Final = 36
 """Options of prctl(2)."""
+_MOST_PORTS: Final = 32
+_LAST_PORT: Final = 65_535
+
+
+def check_ports(reached: Collection[int], published: Collection[int], taken: Collection[int] = PORTS) -> None:
+    """Raises ConfigError unless these ports can be passed on. The sandbox has the `taken` ones."""
+    for option, ports in (("--reach", reached), ("--publish", published)):
+        if len(ports) > _MOST_PORTS:
+            raise ConfigError(f"{option}: give at most {_MOST_PORTS} ports, not {len(ports)}")
+        for port in ports:
+            if not 1 <= port <= _LAST_PORT:
+                raise ConfigError(f"{option}: {port} is not a port; give a number from 1 to {_LAST_PORT}")
+            if port in taken:
+                raise ConfigError(f"{option}: the sandbox itself has port {port}; move your server to another port")
+            if port in reached and port in published:
+                raise ConfigError(
+                    f"port {port} has both --reach and --publish; use --reach for a server that runs outside, and "
+                    "--publish for one that the command starts"
+                )
 
 
 @contextlib.contextmanager
-def enclosed(sandbox: Sandbox) -> Iterator[dict[str, str]]:
+def enclosed(
+    sandbox: Sandbox, command: Sequence[str] = (), reached: Collection[int] = (), published: Collection[int] = ()
+) -> Iterator[dict[str, str]]:
     """Moves this process into a network with nothing but the sandbox, for good. Yields the environment for a command.
 
-    The sandbox's own addresses work there too. Raises ConfigError if the system does not allow it.
+    The sandbox's own addresses work there too, and so do the `reached` ports of the machine's loopback. The `published`
+    ports lead the other way. Raises a RaftbookError if the system does not allow it.
     """
-    api_ports = [_port_of(url) for url in sandbox.urls]
-    ways = {port: (False, [port]) for port in (*api_ports, *map(_port_of, sandbox.fix_addresses))}
-    ways |= dict.fromkeys(PORTS, (True, api_ports))
+    api = [("127.0.0.1", _port_of(url)) for url in sandbox.urls]
+    ways = {port: Way([("127.0.0.1", port)]) for port in map(_port_of, (*sandbox.urls, *sandbox.fix_addresses))}
+    ways |= dict.fromkeys(PORTS, Way(api, has_tls=True))
+    check_ports(reached, published, ways)
+    for port in reached:
+        ways[port] = Way(_loopback(port), if_closed=f"--reach {port}: nothing listens there on this machine's loopback")
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftbook-run-")))
         write_certificates(HOSTS, folder)
-        control, of_relay = socket.socketpair()
-        with of_relay:
-            relay = subprocess.Popen(  # noqa: S603 (it runs our own module)
-                [*module_command("raftbook.sandbox.enclosure.relay"), str(folder)],
-                stdin=of_relay.fileno(),
-                env=with_import_path(dict(os.environ)),
-                start_new_session=True,
-            )
-        stack.callback(relay.wait)
-        stack.enter_context(control)
+        inward = {stack.enter_context(_publish(port)): Way(_loopback(port)) for port in {*published}}
+        control = stack.enter_context(_relay(folder))
         namespace.enter(HOSTS, folder)
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", port))) for port in ways]
-        socket.send_fds(control, [json.dumps([*ways.values()]).encode()], [one.fileno() for one in listeners])
+        add_to_lists(command, folder)
+        outward = {stack.enter_context(socket.create_server(("127.0.0.1", port))): way for port, way in ways.items()}
+        _hand_over(control, outward)
+        if inward:
+            _hand_over(stack.enter_context(_relay(folder)), inward)
         yield {**trusting(os.environ, folder), "RAFTBOOK_URL": ",".join(sandbox.urls), "RAFTBOOK_SANDBOX": sandbox.url}
+
+
+def _loopback(port: int) -> list[tuple[str, int]]:
+    """A server that listens on `localhost` may have either address."""
+    return [("127.0.0.1", port), ("::1", port)]
+
+
+def _publish(port: int) -> socket.socket:
+    try:
+        return socket.create_server(("127.0.0.1", port))
+    except OSError as error:
+        raise AddressInUseError(
+            f"--publish: cannot listen on 127.0.0.1:{port} ({os.strerror(error.errno or 0)}); let the command use "
+            "another port, or stop what uses this one"
+        ) from error
+
+
+@contextlib.contextmanager
+def _relay(folder: Path) -> Iterator[socket.socket]:
+    """Starts a relay in the present network of this process. Yields the socket that controls it."""
+    control, of_relay = socket.socketpair()
+    with of_relay:
+        relay = subprocess.Popen(  # noqa: S603 (it runs our own module)
+            [*module_command("raftbook.sandbox.enclosure.relay"), str(folder)],
+            stdin=of_relay.fileno(),
+            env=with_import_path(dict(os.environ)),
+            start_new_session=True,
+        )
+    with relay, control:
+        yield control
+
+
+def _hand_over(control: socket.socket, ways: Mapping[socket.socket, Way]) -> None:
+    socket.send_fds(control, [json.dumps([*ways.values()]).encode()], [listener.fileno() for listener in ways])
 
 
 def _port_of(address: str) -> int:

@@ -9,6 +9,7 @@ import re
 import socket
 import struct
 import sys
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
@@ -41,22 +42,18 @@ def enter(hosts: Iterable[str], folder: Path) -> None:
 
     Raises ConfigError if the system does not allow it. The process keeps its user and its files.
     """
-    user, group, sockets = os.geteuid(), os.getegid(), {*_outside_sockets()}
+    sockets = {*_outside_sockets()}
     try:
-        call("unshare", _NEW_USERS | _NEW_MOUNTS | _NEW_NETWORK)
-        for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
-            Path("/proc/self", name).write_text(text)
+        _unshare()
         call("mount", None, b"/", None, _RECURSIVE | _PRIVATE, None)
         with socket.socket() as control:
             fcntl.ioctl(control, _SET_INTERFACE_FLAGS, struct.pack("16sH22x", b"lo", _UP))
         names = ("localhost", socket.gethostname(), *hosts)
-        _replace(Path("/etc/hosts"), "".join(f"127.0.0.1 {name}\n" for name in names) + "::1 localhost\n", folder)
+        lines = "".join(f"127.0.0.1 {name}\n" for name in names) + "::1 localhost\n"
+        replace_file(Path("/etc/hosts"), lines.encode(), folder)
         if _NAME_SERVICES.exists():
-            _replace(
-                _NAME_SERVICES,
-                re.sub(r"(?m)^\s*hosts:.*$", "", _NAME_SERVICES.read_text()) + "\nhosts: files\n",
-                folder,
-            )
+            others = re.sub(rb"(?m)^\s*hosts:.*$", b"", _NAME_SERVICES.read_bytes())
+            replace_file(_NAME_SERVICES, others + b"\nhosts: files\n", folder)
         for path in sockets:
             if path.is_socket():
                 call("mount", os.devnull.encode(), bytes(path), None, _BIND, None)
@@ -69,6 +66,38 @@ def enter(hosts: Iterable[str], folder: Path) -> None:
         ) from error
 
 
+def _unshare() -> None:
+    """Enters the namespaces. They know all users and groups if this process may become any of them, as root may.
+
+    Root has no privileges over the files of a user whom its namespace does not know. Only a process outside can
+    name other users, so a child stays there to do it.
+    """
+    own = Path("/proc", Path("/proc/self").readlink())
+    own_ids = {"uid_map": os.geteuid(), "gid_map": os.getegid()}
+    awaited, entered = os.pipe()
+    if (child := os.fork()) == 0:
+        try:
+            os.close(entered)
+            if os.read(awaited, 1):
+                for name in own_ids:
+                    ranges = map(str.split, Path("/proc/self", name).read_text().splitlines())
+                    (own / name).write_text("".join(f"{first} {first} {count}\n" for first, _, count in ranges))
+        finally:
+            os._exit(0)
+    try:
+        call("unshare", _NEW_USERS | _NEW_MOUNTS | _NEW_NETWORK)
+        os.write(entered, b"!")
+    finally:
+        os.close(entered)
+        os.close(awaited)
+        os.waitpid(child, 0)
+    if not (own / "gid_map").read_text():
+        (own / "setgroups").write_text("deny")
+    for name, number in own_ids.items():
+        if not (own / name).read_text():
+            (own / name).write_text(f"{number} {number} 1")
+
+
 def call(function: str, *arguments: int | bytes | None) -> None:
     """Calls the C library, since Python 3.11 has none of these functions. Raises OSError."""
     typed = [ctypes.c_ulong(one) if isinstance(one, int) else one for one in arguments]
@@ -77,11 +106,12 @@ def call(function: str, *arguments: int | bytes | None) -> None:
         raise OSError(number, f"{function}: {os.strerror(number)}")
 
 
-def _replace(file: Path, text: str, folder: Path) -> None:
-    """Only this process and its children see the new text."""
-    own = folder / file.name
-    own.write_text(text)
-    call("mount", bytes(own), bytes(file), None, _BIND, None)
+def replace_file(file: Path, content: bytes, folder: Path) -> None:
+    """Only this process and its children see the new content. Call it after `enter`. Raises OSError."""
+    with tempfile.NamedTemporaryFile(dir=folder, delete=False) as own:
+        own.write(content)
+        os.fchmod(own.fileno(), 0o644)
+    call("mount", os.fsencode(own.name), bytes(file), None, _BIND, None)
 
 
 def _outside_sockets() -> Iterator[Path]:

@@ -1,4 +1,4 @@
-"""The process that passes connections from the command's network on to the sandbox, and nowhere else.
+"""The process that passes connections from another network on to loopback ports of its own, and nowhere else.
 
 It gets listening sockets over its standard input, and ends with that. A socket stays in the network that made it.
 """
@@ -7,50 +7,82 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
+import logging
 import shutil
 import socket
 import ssl
 import sys
-from collections.abc import Sequence
-from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 _MOST_SOCKETS: Final = 64
 _READ_BYTES: Final = 1 << 16
+_NOT_TRUSTED: Final = (
+    "a program broke off a TLS handshake; if it does not trust the sandbox's certificate, give it the CA in the file "
+    "that SSL_CERT_FILE names"
+)
 
 
-async def _pass_on(ports: Sequence[int], reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Connects the client to the first of the ports that answers."""
+class Way(NamedTuple):
+    """Where the connections of one listening socket go: to the first address that answers."""
+
+    addresses: list[tuple[str, int]]
+    has_tls: bool = False
+    if_closed: str = ""
+    """What the user is told if none answers."""
+
+
+@functools.cache
+def _tell_once(note: str) -> None:
+    with contextlib.suppress(OSError):
+        print(f"raftbook: {note}", file=sys.stderr, flush=True)  # noqa: T201
+
+
+async def _pass_on(way: Way, tls: ssl.SSLContext, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     # Python 3.11 logs a traceback for a connection whose task is canceled at the end.
     with contextlib.closing(writer), contextlib.suppress(asyncio.CancelledError):
-        for port in ports:
+        if way.has_tls:
             try:
-                node_reader, node_writer = await asyncio.open_connection("127.0.0.1", port)
+                await writer.start_tls(tls)
+            except OSError:
+                _tell_once(_NOT_TRUSTED)
+                return
+        for address in way.addresses:
+            try:
+                server_reader, server_writer = await asyncio.open_connection(*address)
             except OSError:
                 continue
-            await asyncio.gather(_copy(reader, node_writer), _copy(node_reader, writer))
+            with contextlib.closing(server_writer):
+                await asyncio.gather(_copy(reader, server_writer), _copy(server_reader, writer))
             return
+        if way.if_closed:
+            _tell_once(way.if_closed)
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.closing(writer), contextlib.suppress(OSError):
+    """A side that has finished writing may still wait for its answer, so only this direction ends."""
+    with contextlib.suppress(OSError):
         while data := await reader.read(_READ_BYTES):
             writer.write(data)
             await writer.drain()
+        if writer.can_write_eof():
+            writer.write_eof()
+            return
+    writer.close()
 
 
 async def _serve(control: socket.socket, folder: str) -> None:
-    """The message has for each socket whether it speaks TLS, and the ports to which it leads."""
+    """The message has the Way of each socket."""
     message, descriptors, _, _ = socket.recv_fds(control, _READ_BYTES, _MOST_SOCKETS)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(f"{folder}/server.pem")
-    tls.set_alpn_protocols(["http/1.1"])
+    ways = [Way(*way) for way in json.loads(message or "[]")]
+    if any(way.has_tls for way in ways):
+        tls.load_cert_chain(f"{folder}/server.pem")
+        tls.set_alpn_protocols(["http/1.1"])
     servers = [
-        await asyncio.start_server(
-            partial(_pass_on, ports), sock=socket.socket(fileno=one), ssl=tls if has_tls else None
-        )
-        for one, (has_tls, ports) in zip(descriptors, json.loads(message or "[]"), strict=True)
+        await asyncio.start_server(functools.partial(_pass_on, way, tls), sock=socket.socket(fileno=one))
+        for one, way in zip(descriptors, ways, strict=True)
     ]
     control.setblocking(False)
     await asyncio.get_running_loop().sock_recv(control, 1)
@@ -59,7 +91,8 @@ async def _serve(control: socket.socket, folder: str) -> None:
 
 
 if __name__ == "__main__":
+    logging.getLogger("asyncio").setLevel(logging.ERROR)  # It warns of a client that leaves right after its handshake.
     try:
         asyncio.run(_serve(socket.socket(fileno=sys.stdin.fileno()), sys.argv[1]))
     finally:
-        shutil.rmtree(sys.argv[1])  # Its parent may have been killed.
+        shutil.rmtree(sys.argv[1], ignore_errors=True)  # Its parent may have been killed. There may be two relays.

@@ -1,16 +1,20 @@
-"""A temporary CA for Binance's host names, and the environment in which programs trust it."""
+"""A temporary CA for Binance's host names, and the environment and the files through which programs trust it."""
 
 from __future__ import annotations
 
+import contextlib
+import glob
 import os
 import shutil
-from collections.abc import Iterable, Mapping
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 
+from raftbook.sandbox.enclosure.namespace import replace_file
 from raftbook.security.certificates import new_authority, new_node_certificate
 
 _NAMING_THE_CA: Final = (
@@ -21,6 +25,19 @@ _NAMING_THE_CA: Final = (
     "DENO_CERT",
     "WEBSOCKET_CLIENT_CA_BUNDLE",
 )
+_SYSTEM_LISTS: Final = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Alpine and Arch.
+    "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora and Red Hat.
+    "/etc/ssl/ca-bundle.pem",  # SUSE.
+    "/etc/ssl/cert.pem",
+)
+_USUAL_ENVIRONMENTS: Final = (
+    *(".", "*", "*/*", "../*", "/opt/*", "/opt/*/*", "~/*", "~/*/envs/*", "~/.virtualenvs/*", "~/.pyenv/versions/*"),
+    *("~/.cache/pypoetry/virtualenvs/*", "~/.local/share/virtualenvs/*"),
+    *("~/.local/share/pipx/venvs/*", "~/.local/share/uv/tools/*"),
+)
+"""Where a start script may find its Python."""
+_LIST_OF_CERTIFI: Final = "lib*/python3*/*-packages/certifi/cacert.pem"
 
 
 def write_certificates(hosts: Iterable[str], folder: Path) -> None:
@@ -34,6 +51,32 @@ def write_certificates(hosts: Iterable[str], folder: Path) -> None:
     shutil.copyfile(Path(__file__).with_name("trust_hook.py"), folder / "sitecustomize.py")
     key = server.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (folder / "server.pem").write_bytes(server.certificate.public_bytes(Encoding.PEM) + key)
+    # Root's command may go on as another user, who needs all but the key.
+    for file in folder.iterdir():
+        file.chmod(0o600 if file.name == "server.pem" else 0o644)
+    folder.chmod(0o755)
+
+
+def add_to_lists(command: Sequence[str], folder: Path) -> None:
+    """Adds the CA to the lists of the system and of certifi, as the command sees them. That needs no variable.
+
+    Call it inside the namespaces. The real files stay as they are.
+    """
+    authority = (folder / "ca.pem").read_bytes()
+    patterns = (*_SYSTEM_LISTS, *(f"{place}/{_LIST_OF_CERTIFI}" for place in {*_environments(command)}))
+    found = (file for pattern in patterns for file in glob.iglob(pattern, include_hidden=True))  # noqa: PTH207
+    for file in map(Path, {*map(os.path.realpath, found)}):
+        with contextlib.suppress(OSError):  # If the command needs this list, the relay says what to do.
+            replace_file(file, file.read_bytes() + b"\n" + authority, folder)
+
+
+def _environments(command: Sequence[str]) -> Iterator[str]:
+    """Patterns for the folders of the Python environments that the command may use."""
+    programs = [shutil.which(word) for word in command]
+    folders = [Path(path).parent for one in filter(None, programs) for path in (one, os.path.realpath(one))]
+    for folder in (*folders, *map(Path, os.get_exec_path()), Path(sys.executable).parent):
+        yield glob.escape(str(folder.absolute().parent))
+    yield from map(os.path.expanduser, _USUAL_ENVIRONMENTS)
 
 
 def trusting(environment: Mapping[str, str], folder: Path) -> dict[str, str]:

@@ -1,10 +1,10 @@
-"""The rules of symbols, from a saved answer of Binance's `exchangeInfo`."""
+"""The rules of symbols and the rate limits, from a saved answer of Binance's `exchangeInfo`."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -12,19 +12,27 @@ from raftbook.basics.near_names import nearest
 from raftbook.cluster.config.binance_rules import Rules, parse_rules
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.sandbox.market.markets import instrument_of
+from raftbook.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 
 _MOST_BYTES: Final = 100 << 20
 
 
-def read_exchange_info(path: Path, wanted: Collection[str]) -> Rules:
-    """The rules of the `wanted` symbols, or else of all that are trading. Raises ConfigError."""
+class _Limits(msgspec.Struct, rename="camel"):
+    rate_limits: Annotated[tuple[Limit, ...], msgspec.Meta(max_length=20)] = ()
+
+
+def read_exchange_info(path: Path, wanted: Collection[str]) -> tuple[Rules, tuple[Limit, ...]]:
+    """The rules of the `wanted` symbols, or else of all that are trading, and the rate limits. Raises ConfigError.
+
+    A kind of limit that the file lacks has the usual numbers.
+    """
     how = "save Binance's answer to /api/v3/exchangeInfo as it is"
     try:
         with path.open("rb") as file:
             raw = file.read(_MOST_BYTES)
         # Windows saves a download with a byte order mark, and often as UTF-16.
         text = raw.decode("utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-        rules = parse_rules(text)
+        rules, limits = parse_rules(text), msgspec.json.decode(text, type=_Limits).rate_limits
     except OSError as error:
         raise ConfigError(f"{path} cannot be read ({error.strerror}); {how}") from error
     except (ValueError, msgspec.MsgspecError) as error:
@@ -41,7 +49,8 @@ def read_exchange_info(path: Path, wanted: Collection[str]) -> Rules:
             raise ConfigError(
                 f"{path}: the rules of {one.symbol[:40]} cannot be used ({error}); choose others with --symbols"
             ) from error
-    return Rules(tuple(chosen), rules.exchange_filters)
+    lacking = [usual for usual in USUAL_LIMITS if all(one.kind != usual.kind for one in limits)]
+    return Rules(tuple(chosen), rules.exchange_filters), (*dict.fromkeys(limits), *lacking)
 
 
 def check_symbols(wanted: Collection[str], known: Collection[str], source: str, advice: str = "") -> None:

@@ -6,7 +6,6 @@ import asyncio
 import contextvars
 import re
 import time
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from itertools import takewhile
 from typing import Any, Final, NamedTuple, cast
@@ -17,14 +16,14 @@ from raftbook.errors import RaftbookError
 from raftbook.sandbox.faults import Fault, Visitor
 from raftbook.sandbox.nodes.accounts import accounts_in, open_accounts, with_account_names
 from raftbook.sandbox.nodes.answers import REFUSING, error_for, lagging
-from raftbook.sandbox.nodes.limits import MESSAGES_A_SECOND
+from raftbook.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
 from raftbook.serving.doors.binance.common.errors import BinanceError
 from raftbook.serving.doors.binance.websocket import Message
 from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS, ApiSession
 from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME, method_of
 from raftbook.serving.server.client_frames import frame_bytes
-from raftbook.serving.server.conversation import POLICY_VIOLATION, TRY_AGAIN_LATER, Begin, Socket
+from raftbook.serving.server.conversation import TRY_AGAIN_LATER, Begin, Socket
 from raftbook.serving.server.formats.frames import text_frame
 
 _POSITION: Final = re.compile(rb'"from_sequence"\s*:\s*[0-9]+')
@@ -39,12 +38,12 @@ class Setting(NamedTuple):
     """What a connection needs to know of its sandbox.
 
     `fault_of` is None unless faults affect its single requests. Unless it `may_resume`, a subscriber gets a snapshot:
-    the sequence that it knows may be from before a reset.
+    the sequence that it knows may be from before a reset. `rules` is None unless Binance's limits hold for it.
     """
 
     service: SandboxService
     may_resume: bool
-    limits_messages: bool
+    rules: ConnectionRules | None
     has_faults: Callable[[], bool]
     fault_of: Callable[[Visitor], Awaitable[Fault | None]] | None
 
@@ -56,7 +55,6 @@ class SandboxConversation:
         self._setting = setting
         self._socket = socket
         self._door = begin(cast("Socket", socket))
-        self._taken_at: deque[float] = deque(maxlen=MESSAGES_A_SECOND)
 
     @property
     def is_busy(self) -> bool:
@@ -64,12 +62,10 @@ class SandboxConversation:
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
         setting = self._setting
-        if setting.limits_messages:
+        if setting.rules is not None and setting.rules.limits_messages:
             messages = messages[:1]
-            if len(self._taken_at) == MESSAGES_A_SECOND and time.monotonic() - self._taken_at[0] < 1:
-                self._socket.end(POLICY_VIOLATION, "Too many requests")
+            if not setting.rules.admits_message():
                 return 1
-            self._taken_at.append(time.monotonic())
         if not is_text:
             return self._door.take(messages, is_text)
         messages = [*map(with_account_names, messages)]
@@ -136,6 +132,8 @@ class SandboxConversation:
         self._door.leave()
 
     async def closed(self) -> None:
+        if self._setting.rules is not None:
+            self._setting.rules.stop()
         await self._door.closed()
 
 

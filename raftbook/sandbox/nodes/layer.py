@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Final
 
 import msgspec
-from starlette.responses import Response
+from starlette.responses import HTMLResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
@@ -21,6 +21,7 @@ from raftbook.sandbox.link import Link
 from raftbook.sandbox.nodes import steering, wallet
 from raftbook.sandbox.nodes.accounts import KEY_HEADER, accounts_of_request, open_accounts
 from raftbook.sandbox.nodes.answers import REFUSING, error_for, in_words_of_binance, lagging, problem_for
+from raftbook.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.sandbox.nodes.conversation import FaultySocket, SandboxConversation, Setting
 from raftbook.sandbox.nodes.limits import BinanceLimits
 from raftbook.sandbox.nodes.service import SandboxService, clock_ahead_ns
@@ -28,7 +29,14 @@ from raftbook.serving.doors.binance import door as binance
 from raftbook.serving.doors.binance import ws_api
 from raftbook.serving.doors.binance.common.errors import UNSUPPORTED, BinanceError
 from raftbook.serving.doors.binance.http_api import refusal
-from raftbook.serving.server.conversation import GOING_AWAY, Begin, Conversation, Socket, is_handshake
+from raftbook.serving.server.conversation import (
+    GOING_AWAY,
+    POLICY_VIOLATION,
+    Begin,
+    Conversation,
+    PingingSocket,
+    is_handshake,
+)
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import problem_of, problem_response
 
@@ -39,11 +47,19 @@ _HAS_FAULT: Final = "raftbook.has_fault"
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RECONNECT_S: Final = 10.0
 """For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
+_LAST_ANSWERS_S: Final = 0.1
+"""A ban ends a connection so much later, so that the request that began it gets its 418."""
 _MOST_TOLD_BYTES: Final = 300
 _MOST_UNKNOWN: Final = 100
 _DERIVATIVE_PATHS: Final = ("/fapi/", "/dapi/", "/sapi/v1/margin/", "/sapi/v1/futures/")
 _ONLY_SPOT: Final = UNSUPPORTED._replace(msg="The sandbox trades spot only; it has no futures, options or margin.")
 _WALLET_PATHS: Final = {request.path for request in wallet.REQUESTS}
+_LISTEN_KEY_PATH: Final = "/api/v3/userDataStream"
+_GONE_PAGE: Final = (
+    "<html>\r\n<head><title>410 Gone</title></head>\r\n<body>\r\n<center><h1>410 Gone</h1></center>\r\n"
+    "<hr><center>nginx</center>\r\n</body>\r\n</html>\r\n"
+)
+"""Binance answers a request for a listen key with this page, and not with JSON."""
 
 
 class Layer:
@@ -84,6 +100,12 @@ class Layer:
         for socket, own_path in [*self._sockets.items()]:
             if own_path.endswith(path):
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")
+
+    def note_ban(self) -> None:
+        """Ends the connections to the WebSocket API."""
+        for socket, path in self._sockets.items():
+            if path == ws_api.PATH:
+                asyncio.get_running_loop().call_later(_LAST_ANSWERS_S, socket.end, POLICY_VIOLATION, "IP banned")
 
     def disturb_streams(self, fault: Fault) -> int:
         """Starts `silence` or `lost_events` on the open WebSockets of Binance's API. Returns their number."""
@@ -136,6 +158,9 @@ class Layer:
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, ahead_ns: list[int]) -> None:
         _check_served(scope)
+        if scope["path"] == _LISTEN_KEY_PATH:
+            await HTMLResponse(_GONE_PAGE, HTTPStatus.GONE)(scope, receive, send)
+            return
         fault = await self._fault_of_request(scope)
         kind, seconds = (None, 0.0) if fault is None else (fault.kind, fault.seconds or 0.0)
         if fault is not None and (kind in REFUSING or (kind == "lost_answer" and is_handshake(scope))):
@@ -192,21 +217,22 @@ class Layer:
                 message["begin"] = partial(self._begin, message["begin"], scope)
         elif scope["status"] >= 400 and not _is_of_browser(scope):
             told = message.get("body", b"")[:_MOST_TOLD_BYTES].decode(errors="replace")
-            is_unknown = scope["status"] == UNSUPPORTED.status and "route" not in scope and _HAS_FAULT not in scope
-            if is_unknown and _is_for_binance(scope):
+            is_missing = scope["status"] in (UNSUPPORTED.status, HTTPStatus.GONE)
+            if is_missing and "route" not in scope and _HAS_FAULT not in scope and _is_for_binance(scope):
                 self.note_unknown(f"{scope['method']} {scope.get(_HOST, '')}{scope['path']}")
             key = header_of(scope, KEY_HEADER)
             sender = f" by {key}" if key else ""
             self._service.refusals.append(f"{scope['method']} {scope['path']}{sender}: {scope['status']} {told}")
         await send(message)
 
-    def _begin(self, begin: Begin, scope: Scope, socket: Socket) -> Conversation:
+    def _begin(self, begin: Begin, scope: Scope, socket: PingingSocket) -> Conversation:
         faulty, is_api = FaultySocket(socket), scope["path"] == ws_api.PATH
         self._sockets[faulty] = scope["path"]
+        has_rules = self._limits.is_enforced and _is_for_binance(scope)
         setting = Setting(
             self._service,
             may_resume=time.monotonic() > self._resumes_at,
-            limits_messages=self._limits.is_enforced and _is_for_binance(scope) and not is_api,
+            rules=ConnectionRules(socket, limits_messages=not is_api) if has_rules else None,
             has_faults=lambda: self.has_faults,
             fault_of=self._fault_of if is_api else None,
         )

@@ -3,51 +3,31 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
 
 from raftbook.formats.json import Json
+from raftbook.sandbox.market.rate_limits import WEIGHT, Limit
 from raftbook.sandbox.weights import CONNECTION_WEIGHT, FREE_IF_DONE, weight_of
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.doors.binance.common.errors import BinanceError, Fault
 from raftbook.serving.doors.binance.common.rate_limits import limit_json, without_counts
 from raftbook.vocabulary.events import Trade
 
-MESSAGES_A_SECOND: Final = 5
-"""What a client may send on a connection for market streams."""
 REFUSALS_UNTIL_BAN: Final = 10
 """So many requests of one minute get a 429. The next one begins a ban. Binance does not publish its number."""
 FIRST_BAN_S: Final = 120
 _LONGEST_BAN_S: Final = 3 * 86_400
-_SECONDS: Final = {"SECOND": 1, "MINUTE": 60, "DAY": 86_400}
 _TRADED_KEPT: Final = 100_000
+_CONNECTIONS: Final = Limit("CONNECTIONS", 300, "MINUTE", 5)
+"""It holds unless another is listed."""
+_REFUSALS: Final = Limit("refusals", REFUSALS_UNTIL_BAN, "MINUTE")
 
 
-class Limit(NamedTuple):
-    """At most `most` in `number` units of time. Intervals begin at the full ten seconds, minute or day."""
-
-    kind: str
-    number: int
-    unit: str
-    most: int
-
-    @property
-    def seconds(self) -> int:
-        return self.number * _SECONDS[self.unit]
-
-
-WEIGHT: Final = Limit("REQUEST_WEIGHT", 1, "MINUTE", 6_000)
-ORDERS: Final = (Limit("ORDERS", 10, "SECOND", 50), Limit("ORDERS", 1, "DAY", 160_000))
-REQUESTS: Final = Limit("RAW_REQUESTS", 5, "MINUTE", 300_000)
-"""Listed, but not enforced: in practice, a program reaches the limits of weight and orders first."""
-CONNECTIONS: Final = Limit("CONNECTIONS", 5, "MINUTE", 300)
-_REFUSALS: Final = Limit("refusals", 1, "MINUTE", REFUSALS_UNTIL_BAN)
-
-
-def too_much_weight(retry_after_s: float) -> Fault:
+def too_much_weight(retry_after_s: float, limit: Limit = WEIGHT) -> Fault:
     text = (
-        f"Too much request weight used; current limit is {WEIGHT.most} request weight per 1 MINUTE. Please use "
-        "WebSocket Streams for live updates to avoid polling the API."
+        f"Too much request weight used; current limit is {limit.most} request weight per {limit.number} {limit.unit}. "
+        "Please use WebSocket Streams for live updates to avoid polling the API."
     )
     return Fault(429, -1003, text, retry_after_s)
 
@@ -68,18 +48,28 @@ def banned(now: float, until: float) -> Fault:
 class BinanceLimits:
     """The RateLimits of a sandbox. It always counts, and refuses only if it `is_enforced`.
 
-    `clock` gives seconds since the epoch. `new_trades` returns the trades since its last call. `note_unknown` hears of
-    the requests on /ws-api that have no weight, since the sandbox does not know them.
+    Of the `limits`, it enforces those on weight, orders and connections, and only lists the others. `clock` gives
+    seconds since the epoch. `new_trades` returns the trades since its last call. `note_unknown` hears of the requests
+    on /ws-api that have no weight, since the sandbox does not know them. `note_ban` is called when a ban begins.
     """
 
     def __init__(
         self,
+        limits: Sequence[Limit],
         *,
         is_enforced: bool,
         clock: Callable[[], float],
         new_trades: Callable[[], Iterable[Trade]],
         note_unknown: Callable[[str], None],
+        note_ban: Callable[[], None],
     ) -> None:
+        def of_kind(kind: str) -> list[Limit]:
+            return sorted((limit for limit in limits if limit.kind == kind), key=lambda limit: limit.seconds)
+
+        self._limits = limits
+        self._weights, self._orders = of_kind(WEIGHT.kind), of_kind("ORDERS")
+        self._connections = of_kind(_CONNECTIONS.kind) or [_CONNECTIONS]
+        self._note_ban = note_ban
         self.is_enforced = is_enforced
         self._clock = clock
         self._new_trades = new_trades
@@ -100,6 +90,11 @@ class BinanceLimits:
         self._counts[limit, account] = int(self._clock() // limit.seconds), count
         return count
 
+    def _exceeded(self, limits: Iterable[Limit], more: int) -> Limit | None:
+        """Adds to the counts of the address. Returns the longest of these limits that refuses it."""
+        exceeded = [limit for limit in limits if self._add(limit, more) > limit.most]
+        return exceeded[-1] if exceeded and self.is_enforced else None
+
     def _rest_s(self, limit: Limit) -> float:
         return limit.seconds - self._clock() % limit.seconds
 
@@ -118,33 +113,35 @@ class BinanceLimits:
             raise BinanceError(banned(now, self._banned_until))
         if not weight:
             return
-        used = self._add(WEIGHT, weight)
-        if self.is_enforced and used > WEIGHT.most:
+        if limit := self._exceeded(self._weights, weight):
             if self._add(_REFUSALS, 1) > REFUSALS_UNTIL_BAN:
                 self._ban_s = min(_LONGEST_BAN_S, max(FIRST_BAN_S, 2 * self._ban_s))
                 self._banned_until = now + self._ban_s
+                self._note_ban()
                 raise BinanceError(banned(now, self._banned_until))
-            raise BinanceError(too_much_weight(self._rest_s(WEIGHT)))
+            raise BinanceError(too_much_weight(self._rest_s(limit), limit))
 
     def count_success(self, name: str, /) -> None:
         if name in FREE_IF_DONE:
-            self._add(WEIGHT, -1)
+            for limit in self._weights:
+                self._add(limit, -1)
 
     def count_connection(self, *, is_for_requests: bool) -> None:
         """Counts the handshake of a WebSocket. Raises BinanceError if there are too many."""
         self._weigh(CONNECTION_WEIGHT if is_for_requests else 0)
-        if self._add(CONNECTIONS, 1) > CONNECTIONS.most and self.is_enforced:
-            text = f"Too many connection attempts from IP; current limit is {CONNECTIONS.most} per '5 MINUTE'."
-            raise BinanceError(Fault(429, -1034, text, self._rest_s(CONNECTIONS)))
+        if limit := self._exceeded(self._connections, 1):
+            rate = f"{limit.most} per '{limit.number} {limit.unit}'"
+            text = f"Too many connection attempts from IP; current limit is {rate}."
+            raise BinanceError(Fault(429, -1034, text, self._rest_s(limit)))
 
     # Orders.
 
     def count_orders(self, account: str, count: int, /) -> None:
         self._give_back_traded()
-        for limit in reversed(ORDERS):
+        for limit in reversed(self._orders):
             if self.is_enforced and self._count(limit, account) + count > limit.most:
                 raise BinanceError(too_many_orders(limit, self._rest_s(limit)))
-        for limit in ORDERS:
+        for limit in self._orders:
             self._add(limit, count, account)
 
     def _give_back_traded(self) -> None:
@@ -152,9 +149,9 @@ class BinanceLimits:
         for trade in self._new_trades():
             sides = (trade.maker_order_id, trade.maker_account), (trade.taker_order_id, trade.taker_account)
             for order_id, account in sides:
-                if (ORDERS[0], account) in self._counts and order_id not in self._traded:
+                if (self._orders[0], account) in self._counts and order_id not in self._traded:
                     self._traded[order_id] = None
-                    for limit in ORDERS:
+                    for limit in self._orders:
                         self._add(limit, -1, account)
         if len(self._traded) > 2 * _TRADED_KEPT:
             self._traded = dict.fromkeys([*self._traded][-_TRADED_KEPT:])
@@ -165,22 +162,24 @@ class BinanceLimits:
         return [limit_json(one.kind, one.unit, one.number, one.most, self._count(one, account)) for one in limits]
 
     def listed(self, _caller: Caller, /) -> list[Json]:
-        return without_counts(self._shown((WEIGHT, *ORDERS, REQUESTS)))
+        return without_counts(self._shown(self._limits))
 
     def of_account(self, _caller: Caller, account: str, /) -> list[Json]:
         self._give_back_traded()
-        return self._shown(ORDERS, account)
+        return self._shown(self._orders, account)
 
     def in_answer(self, caller: Caller, account: str | None, /) -> list[Json]:
-        return ([] if account is None else self.of_account(caller, account)) + self._shown((WEIGHT,))
+        return ([] if account is None else self.of_account(caller, account)) + self._shown(self._weights)
+
+    def _count_headers(self, name: str, limits: Iterable[Limit], account: str = "") -> dict[str, str]:
+        return {f"{name}-{limit.number}{limit.unit[0]}": str(self._count(limit, account)) for limit in limits}
 
     def weight_headers(self) -> dict[str, str]:
-        weight = str(self._count(WEIGHT))
-        return {"X-MBX-USED-WEIGHT": weight, "X-MBX-USED-WEIGHT-1M": weight}
+        name = "X-MBX-USED-WEIGHT"
+        return {name: str(self._count(self._weights[-1])), **self._count_headers(name, self._weights)}
 
-    def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
-        headers = self.weight_headers()
-        if account is not None:
-            for limit, shown in zip(ORDERS, self.of_account(caller, account), strict=True):
-                headers[f"X-MBX-ORDER-COUNT-{limit.number}{limit.unit[0]}"] = str(shown["count"])
-        return headers
+    def headers(self, _caller: Caller, account: str | None, /) -> dict[str, str]:
+        if account is None:
+            return self.weight_headers()
+        self._give_back_traded()
+        return self.weight_headers() | self._count_headers("X-MBX-ORDER-COUNT", self._orders, account)

@@ -26,6 +26,7 @@ from raftbook.sandbox.faults import Fault
 from raftbook.sandbox.link import Link
 from raftbook.sandbox.market.markets import Values
 from raftbook.sandbox.market.quoting import units_of
+from raftbook.sandbox.market.rate_limits import Limit
 from raftbook.sandbox.market.traders import TRADERS
 from raftbook.sandbox.nodes import wallet
 from raftbook.sandbox.nodes.layer import Layer
@@ -75,7 +76,14 @@ class Node:
         self._service: SandboxService
 
     async def open(
-        self, configuration: str, values: Values, seed: int, has_limits: bool, resets: int, beginning: str | None
+        self,
+        configuration: str,
+        values: Values,
+        seed: int,
+        rate_limits: object,
+        has_limits: bool,
+        resets: int,
+        beginning: str | None,
     ) -> None:
         """Starts from a copy of its folder in `beginning`, or else from its own. Returns when it answers."""
         node_id = self._node_id
@@ -93,7 +101,12 @@ class Node:
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
         self._trades_told_until = service.state.index
         limits = BinanceLimits(
-            is_enforced=has_limits, clock=time.time, new_trades=self._new_trades, note_unknown=self._layer.note_unknown
+            msgspec.convert(rate_limits, list[Limit]),
+            is_enforced=has_limits,
+            clock=time.time,
+            new_trades=self._new_trades,
+            note_unknown=self._layer.note_unknown,
+            note_ban=self._layer.note_ban,
         )
         binance = partial(binance_door, limits=limits, more_requests=wallet.REQUESTS)
         app = NodeApp(service, server.figures, [steering_door(self._director, node_id)], binance)

@@ -52,6 +52,15 @@ class Socket(Sink, Protocol):
         """Runs `work`. Later messages wait until it is done."""
 
 
+class PingingSocket(Socket, Protocol):
+    """The socket of a real connection, which has pings and pongs."""
+
+    def take_over_pings(self, hear: Callable[[bytes | None], None]) -> None:
+        """The server sends no more pings of its own. `hear` gets the payload of each pong, and None for each ping."""
+
+    def ping(self, payload: bytes) -> None: ...
+
+
 class Conversation(Protocol):
     """A door's side of a connection."""
 

@@ -13,7 +13,7 @@ What a client can do with frames that the door never sees is bounded here:
 | MAX_FRAGMENTS of a message | closed (1009) |
 | the share of `max_held_body_bytes`, of what is not a whole message yet | closed (1013) |
 | MAX_PONG_BACKLOG_BYTES that wait to be written when a ping comes | cut |
-| PING_INTERVAL_S without a word, and PONG_TIMEOUT_S after a ping | closed (1011) |
+| PING_INTERVAL_S without a word, and PONG_TIMEOUT_S after a ping | closed (1011), unless the door pings |
 | `write_timeout_s`, in which a client takes nothing | cut |
 | whatever makes the library raise | cut, and logged |
 """
@@ -91,6 +91,7 @@ class NodeWebSocketProtocol(ClientConnection):
         """Whether the message of the fragments is text."""
         self._heard_at = self.loop.time()
         self._pinged_at: float | None = None
+        self._hear_pings: Callable[[bytes | None], None] | None = None
         self._cut_at: float | None = None
         self._counts: Counter[str] = Counter()
         """Frames in this second, by their kind."""
@@ -137,7 +138,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def _end_conversation(self) -> None:
         """The door hears of it in a later turn of the loop, since it may be writing right now."""
-        self._is_open = False
+        self._is_open, self._hear_pings = False, None
         conversation, self._conversation = self._conversation, None
         if conversation is not None:
             self.state.run(self._close(conversation))
@@ -250,6 +251,8 @@ class NodeWebSocketProtocol(ClientConnection):
             self.transport.abort()
         if frame.opcode in (Opcode.PING, Opcode.PONG):
             self._count("pings and pongs", MAX_CONTROL_FRAMES_PER_S)
+            if self._hear_pings is not None:
+                self._hear_pings(bytes(frame.data) if frame.opcode is Opcode.PONG else None)
             return
         if frame.opcode is not Opcode.CONT:
             self._is_text = frame.opcode is Opcode.TEXT
@@ -367,6 +370,14 @@ class NodeWebSocketProtocol(ClientConnection):
         self._holding = None
         self._read_on()
 
+    def take_over_pings(self, hear: Callable[[bytes | None], None]) -> None:
+        self._hear_pings = hear
+
+    def ping(self, payload: bytes) -> None:
+        if self.is_open:
+            self._library.send_ping(payload)
+            self._write_of_library()
+
     def end(self, code: int, reason: str) -> None:
         """Send the close frame after all that was written, and cut the connection when that takes too long."""
         if not self.is_open:
@@ -391,9 +402,8 @@ class NodeWebSocketProtocol(ClientConnection):
         elif self._pinged_at is not None:
             if now_s - self._pinged_at >= PONG_TIMEOUT_S:
                 self.end(INTERNAL_ERROR, f"no answer to a ping within {PONG_TIMEOUT_S:g} s")
-        elif self.is_open and now_s - self._heard_at >= PING_INTERVAL_S:
-            self._library.send_ping(b"")
-            self._write_of_library()
+        elif self.is_open and self._hear_pings is None and now_s - self._heard_at >= PING_INTERVAL_S:
+            self.ping(b"")
             self._pinged_at = now_s
 
     def leave(self) -> None:

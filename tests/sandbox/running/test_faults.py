@@ -193,7 +193,8 @@ def test_the_wallet_shows_the_play_money(bot, api, sandbox):
 def test_the_limits_of_binance_are_enforced_at_both_apis_and_on_streams(program_at):
     with Sandbox(symbols="BTCUSDT", limits="binance") as sandbox, connected(sandbox, "/ws-api/v3") as api:
         bot = program_at(sandbox.url)
-        answers = [ask(api, "order.place", **ORDER, newClientOrderId=f"o{number}") for number in range(101)]
+        unfilled = ORDER | {"timeInForce": "IOC"}  # Resting ones could reach the limit of 200 open orders first.
+        answers = [ask(api, "order.place", **unfilled, newClientOrderId=f"o{number}") for number in range(201)]
         assert [one["rateLimitType"] for one in answers[0]["rateLimits"]] == ["ORDERS", "ORDERS", "REQUEST_WEIGHT"]
         assert {one["error"]["code"] for one in answers if one["status"] != 200} == {-1015}
 
@@ -204,6 +205,7 @@ def test_the_limits_of_binance_are_enforced_at_both_apis_and_on_streams(program_
 
         statuses = [bot.http.get("/api/v3/depth?symbol=BTCUSDT&limit=5000").status_code for _ in range(80)]
         assert ([*dict.fromkeys(statuses)], statuses[-1]) == ([200, 429, 418], 418)
-        assert "banned until" in ask(api, "time")["error"]["msg"]
+        with pytest.raises(ConnectionClosedError, match="IP banned"):
+            api.recv(timeout=60)
         sandbox.reset()
         assert bot.rest().status_code == 200

@@ -7,14 +7,18 @@ import os
 import pty
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
 from pathlib import Path
 
+import certifi
 import pytest
 
 from raftbook.basics.child_processes import with_import_path
+from raftbook.errors import ConfigError
+from raftbook.sandbox.enclosure.command import check_ports
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.examples.test_examples import CLIENT, need, run
 from tests.system.chaos.capabilities import command_in_namespaces
@@ -75,6 +79,69 @@ def test_a_command_reaches_only_the_sandbox_and_leaves_nothing_behind(tmp_path, 
         "GET fstream.binance.com/ws/btcusdt@trade",
     ]
     assert [*(tmp_path / "tmp").iterdir()] == []
+
+
+def test_a_command_lives_beside_its_database_its_page_and_its_own_python(tmp_path, environment):
+    own_certifi = tmp_path / "env" / "lib" / "python3.11" / "site-packages" / "certifi"
+    shutil.copytree(Path(certifi.__file__).parent, own_certifi)
+    options = ["--reach", "7777", "--reach", "7778", "--publish", "7780"]
+    beside = [sys.executable, PROGRAMS / "beside.py"]
+    command = [
+        *OWN_NETWORK,
+        *beside,
+        "outside",
+        *WITHOUT_ROOT,
+        *RUN[:-1],
+        *options,
+        "--",
+        *beside,
+        str(own_certifi.parent),
+    ]
+    ended = subprocess.run(
+        command, env=environment, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=240
+    )
+    assert ended.returncode == 0, ended.stderr
+    assert json.loads(ended.stdout) == {
+        "database": "QUERY",
+        "closed": "",
+        "not_named": "refused",
+        "certifi": "{}",
+        "system": "{}",
+        "other_list": "CERTIFICATE_VERIFY_FAILED",
+        "page": "PAGE",
+        "page_at_other_address": "refused",
+    }
+    assert "--reach 7778: nothing listens there" in ended.stderr
+    assert ended.stderr.count("give it the CA in the file that SSL_CERT_FILE names") == 1
+    assert (own_certifi / "cacert.pem").read_bytes() == Path(certifi.where()).read_bytes()
+    assert [*(tmp_path / "tmp").iterdir()] == []
+
+
+@pytest.mark.parametrize(
+    ("reached", "published", "told"),
+    [
+        ([65_536], [], "--reach: 65536 is not a port"),
+        ([], [443], "--publish: the sandbox itself has port 443"),
+        ([6379], [6379], "both --reach and --publish"),
+        (range(7000, 7033), [], "at most 32 ports"),
+    ],
+)
+def test_ports_that_cannot_be_passed_on_are_refused(reached, published, told):
+    with pytest.raises(ConfigError, match=told):
+        check_ports(reached, published)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can use the files of another user")
+def test_root_keeps_the_files_of_other_users_and_can_become_one(tmp_path, environment):
+    checkout = tmp_path / "checkout"
+    checkout.mkdir(mode=0o700)
+    os.chown(checkout, 1000, 1000)
+    as_owner = "setpriv --reuid=1000 --regid=1000 --clear-groups"
+    script = f"touch trades.csv; {as_owner} touch own; {as_owner} grep binance.us /etc/hosts"
+    command = [OWN_NETWORK[0], *OWN_NETWORK[2:], *RUN, "sh", "-ec", script]
+    ended = subprocess.run(command, env=environment, cwd=checkout, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    assert {file.name: file.stat().st_uid for file in checkout.iterdir()} == {"trades.csv": 0, "own": 1000}
 
 
 def test_the_terminal_and_signals_pass_through_once_and_the_sandbox_outlives_them(environment):
