@@ -20,7 +20,8 @@ def full_year(year: int) -> int:
 
 def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
     """Takes the three numbers of dates such as 24-03-12. Returns None if the year can stand at either end."""
-    numbers = [one for one, _ in groupby(dates)]
+    counts = [(one, sum(1 for _ in rows)) for one, rows in groupby(dates)]
+    numbers = [one for one, _ in counts]
     first = _sorted_days(numbers)
     readings = (_sorted_days([(c, b, a) for a, b, c in numbers]), _sorted_days([(c, a, b) for a, b, c in numbers]))
     last = [days for days in readings if days]
@@ -31,7 +32,10 @@ def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
     # With the year last, there is a row only every year. Such files have the last day of a month, or the first one.
     if any(all((day + timedelta(1)).day == 1 or day.day == day.month == 1 for day in days) for days in last):
         return False
-    is_yearly = any(all(day.day == 1 for day in days) for days in last)
+    is_intraday = any(count > 2 for _, count in counts)  # A row may be there twice.
+    is_yearly = not is_intraday and any(
+        all(other.year - one.year == 1 for one, other in pairwise(days)) for days in last
+    )
     return True if _is_gapless(first, is_intraday=False) and not is_yearly else None
 
 

@@ -148,7 +148,7 @@ def test_the_candles_of_two_markets_are_not_mixed(read):
         pytest.param("29-04-13 30-04-13 01-05-13", 2, id="the year is last"),
         pytest.param("13-04-29 13-04-30 13-05-01", 2, id="the year is first"),
         pytest.param("04-29-13 04-30-13", 1, id="the month is first"),
-        pytest.param("24/03/12 24/03/13 24/03/14", 2, id="days, not years"),
+        pytest.param("24/03/08 24/03/11 24/03/12", 4, id="trading days, not years with a gap"),
         pytest.param("13/03/24 14/03/24 20/03/24", 7, id="days with a gap, not years"),
         pytest.param("31/12/19 31/12/20 31/12/21", 731, id="the ends of years"),
         pytest.param("240328 240329 240401", 4, id="no marks"),
@@ -156,6 +156,11 @@ def test_the_candles_of_two_markets_are_not_mixed(read):
 )
 def test_the_whole_column_decides_day_or_month(dates, days, read):
     assert opens(read(HEAD + "".join(f"{date},5,6,4,5\n" for date in dates.split())))[-1][0] == days * DAY_S
+
+
+def test_many_rows_a_day_show_that_dates_are_days_apart(read):
+    lines = "".join(f"24/03/{day} 09:3{minute},5,6,4,5\n" for day in (12, 13) for minute in range(3))
+    assert opens(read(HEAD + lines))[-1][0] == DAY_S + 120
 
 
 TIMES = {
@@ -191,6 +196,8 @@ def test_the_whole_column_decides_what_a_short_clock_means(clocks, seconds, read
     [
         ("24-03-12,24-03-20", "can begin or end with the year"),
         ("01-02-24,01-06-24", "can begin with the day or with the month"),
+        ("15/06/19,15/06/20,15/06/21", "can begin or end with the year.*write dates as"),
+        ("24/03/14,24/03/13,24/03/12", "can begin or end with the year"),
         ("12-01-03,12-01-04", "can begin or end with the year"),
         ("Jan-24,Feb-24", "lacks the day or the year"),
         ("09:30,09:31", "has no date"),
