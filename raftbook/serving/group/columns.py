@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Final
@@ -37,9 +38,12 @@ _FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in
 _OF_NAMES: Final = ("name", "first", "last")
 _NAMEABLE: Final = (*_OF_NAMES, "email", "id")
 _FILLERS: Final = re.compile(
-    r"\(.*\)|[0-9]+|\b(please|enter|what|is|your|s|student|school|university|full|legal|preferred|deine?|ihre?|votre|tu)\b"
+    r"\((as|e\.?g|optional|required)\b.*\)|[0-9]+|\b(school|university)\b(?=.*(mail|\bid\b))|"
+    r"\b(please|enter|what|is|your|s|student|full|legal|preferred|deine?|ihre?|votre|tu)\b"
 )
-"""The words that a form puts around the name of a field."""
+"""The words that a form puts around the name of a field. `School name` and `Email (parent)` are not the person's."""
+_ROLES: Final = frozenset({"student", "students", "participant", "person", "player", "member", "teilnehmer"})
+"""These usual names also stand in titles, and in a column of roles."""
 _LOGINS: Final = ("identifier", "username", "login", "userid", "netid", "githubusername")
 """Such a column may hold names, e-mail addresses or ids. The first one is the best."""
 _FEWEST_ALIKE: Final = 3
@@ -54,7 +58,8 @@ def usual_field(name: str) -> str | None:
 
 def _field_asked_for(name: str) -> str | None:
     """`name` for `What is your name?`."""
-    return usual_field(name) or usual_field(_FILLERS.sub("", anyascii(name[:200]).lower().replace("_", " ")))
+    bare = plain_name(_FILLERS.sub("", anyascii(name[:200]).lower().replace("_", " ")))
+    return usual_field(name) or (None if bare in _ROLES else usual_field(bare))
 
 
 def usual_names(cells: Iterable[str]) -> int:
@@ -68,6 +73,30 @@ def known_names(cells: Sequence[str], named: Mapping[str, str]) -> int:
     fields = {*map(_field_asked_for, cells)} - {None}
     given = plain.intersection(map(plain_name, named.values()))
     return len(fields) + (not plain.isdisjoint(_LOGINS)) + 2 * len(_SPELLINGS) * len(given)
+
+
+def usual_header(rows: Sequence[Row]) -> Row | None:
+    """The row with the most usual names. Releases up to 0.4 have read it as the column names."""
+    best = max(rows, key=lambda row: usual_names(row.cells), default=None)
+    return best if best is not None and usual_names(best.cells) else None
+
+
+def header(rows: Sequence[Row], named: Mapping[str, str]) -> Row | None:
+    """The row with the column names. That is the usual one, unless it is a title or a person."""
+    best, usual = max(rows, key=lambda row: known_names(row.cells, named), default=None), usual_header(rows)
+    if best is None or not (fit := known_names(best.cells, named)):
+        return None
+    if usual is None or fit > known_names(best.cells, {}):  # The user has named one of its cells.
+        return best
+    fits_better = fit > known_names(usual.cells, named)
+    if best.number > usual.number:
+        return best if fits_better and _may_be_title(usual) else usual
+    has_only_roles = all(plain_name(cell) in _ROLES for cell in usual.cells if usual_field(cell))
+    return best if (fits_better or has_only_roles) and not _may_be_title(best) else usual
+
+
+def _may_be_title(row: Row) -> bool:
+    return sum(map(bool, row.cells)) == 1
 
 
 def named_columns(texts: Sequence[str]) -> dict[str, str]:
@@ -116,6 +145,7 @@ class Columns:
         self._names, self._all_rows, self._named = names, rows, named
         self._rows = [row for row in rows if row.cells != names and not _has_label(row)] or rows
         self._filled: dict[int, dict[int, str]] = {}
+        self._counts: dict[int, Counter[str]] = {}
         self.places = {field: self._named_place(field, column) for field, column in named.items() if column}
         self._closed = set(named)
         """The fields that get no column by its name or its values."""
@@ -126,6 +156,7 @@ class Columns:
         self._take_better_names()
         for field in ("email", "id"):
             self._take_usual(field)
+        self._drop_profile_names()
         self._take_better_email()
         self._take_login()
 
@@ -152,6 +183,12 @@ class Columns:
             > len(self._rows)
         )
         return list(islice(found, _MOST_TELLING))
+
+    def is_shared(self, row: Row, place: int) -> bool:
+        """Whether several rows have this cell, such as the name of their teacher."""
+        if place not in self._counts:
+            self._counts[place] = Counter(self._values(place).values())
+        return self._counts[place][row.cell(place)] >= _FEWEST_ALIKE
 
     def _values(self, place: int) -> dict[int, str]:
         """The cells with a value, by their lines."""
@@ -220,6 +257,13 @@ class Columns:
         if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):
             self._set_names({field: self._only(field, found) for field, found in asked.items()})
 
+    def _drop_profile_names(self) -> None:
+        """In GitHub Classroom, `name` is from a profile that its owner can change. The teacher sets `identifier`."""
+        free = {plain_name(self._names[place]): place for place in self._free()}
+        is_classroom = free.keys() >= {"identifier", "githubusername"} and self._closed.isdisjoint(_OF_NAMES)
+        if is_classroom and self.places.keys() == {"name"} and len(self._values(free["identifier"])) == len(self._rows):
+            self.places.clear()
+
     def _set_names(self, places: Mapping[str, int]) -> None:
         self.places = {field: place for field, place in self.places.items() if field not in _OF_NAMES} | dict(places)
 
@@ -228,7 +272,12 @@ class Columns:
         return [by_name[name] for name in _LOGINS if name in by_name and self._tells(by_name[name])]
 
     def _has_emails(self, place: int) -> bool:
-        return 2 * sum("@" in cell for cell in self._values(place).values()) > len(self._rows)
+        """Whether it has the people's own addresses. People with different names share that of their family."""
+        values = self._values(place)
+        names = [at for field, at in self.places.items() if field in _OF_NAMES and usual_field(self._names[at])]
+        people = {(cell.casefold(), *(self._values(at).get(line) for at in names)) for line, cell in values.items()}
+        are_own = len(people) == len({cell.casefold() for cell in values.values()})
+        return are_own and 2 * sum("@" in cell for cell in values.values()) > len(values)
 
     def _take_better_email(self) -> None:
         known = len(self._lines([self.places.get("email")]))

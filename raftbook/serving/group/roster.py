@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from itertools import islice, pairwise
+from itertools import chain, islice, pairwise, product
 from typing import Final, NamedTuple
 
 from anyascii import anyascii
@@ -49,9 +49,11 @@ from raftbook.serving.group.columns import (
     PLACEHOLDER,
     ROW_NUMBER,
     Columns,
+    header,
     known_names,
     named_columns,
     usual_field,
+    usual_header,
     usual_names,
     usual_places,
 )
@@ -71,6 +73,8 @@ _TAG_DIGITS: Final = 4
 _STEM_CHARACTERS: Final = 31
 _NAME_CHARACTERS: Final = 200
 _MOST_FAULTS: Final = 20
+_MOST_TITLES: Final = 2
+"""This many rows above the column names may be titles, even if they look like people."""
 _NO_NAMES: Final = (
     "there is no row with the column names; a roster begins with a line such as name,email or first name,last name; "
     f"if its columns have other names, give them {HOW_TO_NAME}, such as name=Pupil"
@@ -145,7 +149,6 @@ def read_roster(
     """
     notes: list[str] = []
     named = named_columns(columns)
-    known = partial(known_names, named=named)
     data = Unpacker().feed(data, is_last=True)
     if may_be_workbook(data):
         from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
@@ -154,7 +157,7 @@ def read_roster(
     elif sheet is not None:
         raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out the name of the sheet")
     else:
-        found = sheet_of_text(data, lambda cells: known(list(cells)))
+        found = sheet_of_text(data, lambda cells: _fit(list(cells), named))
     table = _Table(found, assets, _amounts_for_all(for_all, assets), notes, named)
     return Roster(people=table.people(secret, set(imported)), notes=notes)
 
@@ -207,14 +210,19 @@ def _refuse(faults: list[str]) -> None:
         raise InvalidCommandError("\n".join([*faults[:_MOST_FAULTS], *more]))
 
 
-def _column_names(sheet: Sheet, known: Callable[[Sequence[str]], int]) -> Row | None:
-    best = max(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: known(row.cells), default=None)
-    return best if best is not None and known(best.cells) else None
+def _fit(cells: Sequence[str], named: Mapping[str, str]) -> int:
+    """A usual name counts twice, so that a title does not choose the delimiter."""
+    return known_names(cells, named) + usual_names(cells)
+
+
+def _top(sheet: Sheet) -> list[Row]:
+    return list(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES))
 
 
 def _sheet_with_people(visible: Mapping[str, Sheet], named: Mapping[str, str]) -> str:
-    known = partial(known_names, named=named)
-    names = [name for name, sheet in visible.items() if _column_names(sheet, known)]
+    tops = {name: _top(sheet) for name, sheet in visible.items()}
+    usual = [name for name, rows in tops.items() if not named and usual_header(rows)]
+    names = usual or [name for name, rows in tops.items() if header(rows, named)]
     if len(names) > 1:
         raise InvalidCommandError(f"the sheets {', '.join(names)} all have people; choose one, or hide the others")
     if not names:
@@ -337,7 +345,7 @@ class _Table:
         notes: list[str],
         named: Mapping[str, str],
     ) -> None:
-        names = _column_names(sheet, partial(known_names, named=named))
+        names = header(_top(sheet), named)
         if names is None:
             raise InvalidCommandError(_NO_NAMES)
         self._assets, self._for_all, self._notes, self._names = assets, for_all, notes, names.cells
@@ -352,7 +360,7 @@ class _Table:
         self._fields = self._columns.places
         self._amounts: dict[str, int] = {}
         """The places of the columns, by asset."""
-        usual = _column_names(sheet, usual_names) or names
+        usual = usual_header(_top(sheet)) or names
         self._usual_line = usual.number
         self._usual = usual_places(usual.cells, [row for row in rows if row.number > usual.number])
         self._check_above(names, [row for row in rows if row.number < names.number])
@@ -375,11 +383,11 @@ class _Table:
                     for row in above
                     if re.fullmatch(r"\S+@\S+", row.cell(place)) and ":" not in "".join(row.cells)
                 ]
-        if lines:
-            raise InvalidCommandError(
-                f"{lines_named(sorted({*lines}))}: people seem to stand above the column names; move line "
-                f"{names.number} to the top, or delete the rows that are not people"
-            )
+        if lines := sorted({*lines}):
+            doubt = f"people seem to stand above the column names; if so, move line {names.number} to the top"
+            if len(lines) > _MOST_TITLES:
+                raise InvalidCommandError(f"{lines_named(lines)}: {doubt}; if not, delete these rows")
+            self._notes.append(f"{lines_named(lines)}: warning: {doubt}, and import again")
 
     def _add(self, places: dict[str, int], meaning: str, place: int) -> None:
         if places.setdefault(meaning, place) != place:
@@ -502,7 +510,8 @@ class _Table:
                 by_name[who.name.casefold()].append(person)
             for what in filter(None, (person.detail, f"the account {person.account}")):
                 if (first := lines.setdefault(what.casefold(), row.number)) != row.number:
-                    faults.append(f"line {row.number}: line {first} has {what} too; each person needs their own")
+                    how = f", or read no addresses {HOW_TO_NAME}: email=" * (what == who.email)
+                    faults.append(f"line {row.number}: line {first} has {what} too; each person needs their own{how}")
                     break
         faults += self._check_namesakes(list(by_name.values()))
         others = {*imported} - {person.account for _, _, person in people}
@@ -552,16 +561,24 @@ class _Table:
         return readings
 
     def _possible_accounts(self, row: Row, who: _Who, telling: Sequence[int]) -> Iterator[str]:
-        """Those that the row gives with other columns."""
-        cells = []
-        for place in telling:
-            with suppress(InvalidCommandError):
-                cells.append(self._cell(row, place))
-        pairs = [" ".join(pair) for one, other in pairwise(cells) for pair in ((one, other), (other, one))]
-        for name in dict.fromkeys((who.name, "", *cells, *pairs)):
-            for detail in dict.fromkeys((who.email, who.id, "", *cells)):
-                if name or detail:
-                    yield _Who(name, detail, "", "").account_among(Counter())
+        """Those that the row gives with other columns. Any cell may have been the name, or the detail."""
+        cells = {}
+        for place, cell in enumerate(row.cells):
+            if not _FILLING.fullmatch(cell):
+                with suppress(InvalidCommandError):
+                    cells[place] = self._cell(row, place)
+        own = [cell for place, cell in cells.items() if not self._columns.is_shared(row, place)]
+        told = [cells.get(place, "") for place in telling]
+        pairs = [" ".join(pair) for one, other in pairwise(told) for pair in ((one, other), (other, one))]
+        details = (who.email, who.id, "")
+        readings = chain(
+            product([who.name], (*details, *cells.values())),
+            product(("", *told, *pairs), (*details, *own)),
+            product(own, details),
+        )
+        for name, detail in dict.fromkeys(readings):
+            if name or detail:
+                yield _Who(name, detail, "", "").account_among(Counter())
 
     def _read(self, row: Row, places: Mapping[str, int]) -> _Who:
         if any(more := row.cells[len(self._names) :]):

@@ -257,6 +257,8 @@ CHOICES = {
     "one of two is empty": ("Name,Full name,email\n,Ann,n/a\n,Ben,n/a\n,Cy,c@x.edu", ["Ann/", "Ben/", "Cy/c@x.edu"]),
     "a role in each row": ("Your name,Role\nAnn,Student\nBen,Student", ["Ann/", "Ben/"]),
     "a family": ("Name;Vorname\nRoe;Ann\nRoe;Ben\nRoe;Cy", ["Ann Roe/", "Ben Roe/", "Cy Roe/"]),
+    "one role": ("Your name,Role\nAnn,Student\nBen,Teacher", ["Ann/", "Ben/"]),
+    "a title above a form": ("Students\nYour name,School email\nAnn,a@x.edu\nBen,", ["Ann/a@x.edu", "Ben/"]),
     "numbered empty rows": ("No,Name,Paid\n1,Ann,TRUE\n2,,FALSE", ["Ann/"]),
 }
 
@@ -285,8 +287,11 @@ def test_nobody_is_skipped_or_guessed():
         ("name,Number\n,4711\nBen,4712", (), "line 2: the row has no name"),
         (CLASSROOM, ("name=name",), "line 2: the row has no name.*\nline 4: "),
         ("Ann,student\nBen,student\nCy,student\nDi,student", (), "has no name"),
-        ("Ann\nBen\nName\nOle\nZoe", (), "lines 1, 2: people seem to stand above"),
-        ("Ann,a@x.edu\nname,email\nBen,b@x.edu", (), "line 1: people seem to stand above"),
+        ("Ann\nBen\nCy\nName\nOle\nZoe", (), "people seem to stand above .* move line 4 to the top"),
+        ("C,c@x.edu\nA,a@x.edu\nD,d@x.edu\nname,email\nBen,b@x.edu", (), "people seem to stand above"),
+        ("Name,School name\nAnn,Eton\n,Eton\nCy,Rugby", (), "line 3: the row has no name"),
+        ("Name,Name (parent)\nAnn,Al\n,Bo\nCy,Di", (), "line 3: the row has no name"),
+        ("Your name,Your email\nAnn,a@x.edu\nAnn R,a@x.edu", (), "has a@x.edu too; .*--column.* email=$"),
         ("Name 1,Name 2\nAnn,Ben", (), "mean the same; .* name=Name 2"),
         ("name,email\nAnn,a@x.edu\nAnn,a@x.edu\nAnn,a@x.edu", (), "line 2 has a@x.edu too"),
         ("name\nAnn", ("name=Pupil",), "no such column; the columns are 'name'"),
@@ -294,6 +299,63 @@ def test_nobody_is_skipped_or_guessed():
     ):
         with pytest.raises(InvalidCommandError, match=words):
             people_of(text, *columns)
+
+
+@pytest.mark.parametrize(
+    ("above", "names", "more"),
+    [
+        ("Students (7b),\n", "Name,USD", ""),
+        ("Students 2026,Fall\n", "Student,USD", ""),
+        ("Names 2026\n", "Player,USD", ""),
+        ("Login,teacher\n", "Name,USD", ""),
+        ("Class 7b\nFall term\n", "Name,USD", ""),
+        ("", "Name,USD,Note,Contact by", ",Login,Email"),
+        ("", "Player,USD,Team", ",First"),
+        ("", "Name,USD,Email (parent)", ",{}@x.edu"),
+        ("", "Name,USD,Your email", ",home@x.edu"),
+    ],
+)
+def test_titles_and_other_columns_change_no_account_and_no_deposit(above, names, more):
+    def paid(text):
+        return [(one.account, one.deposits) for one in read_roster(text.encode(), ASSETS, ["1000USD"]).people]
+
+    text = f"{above}{names}\nOle,500{more.format('a')}\nZoe,700{more.format('b')}"
+    assert paid(text) == paid(text.replace(",", ";")) == paid("Name,USD\nOle,500\nZoe,700")
+
+
+@pytest.mark.parametrize("text", ["Class 7b\nFall term\nName\nOle\nZoe", "Teacher,t@x.edu\nname,email\nOle,\nZoe,z@x"])
+def test_titles_that_look_like_people_give_a_warning(text):
+    roster = read(text)
+    assert [one.name for one in roster.people] == ["Ole", "Zoe"]
+    assert any("warning: people seem to stand above" in note for note in roster.notes)
+
+
+@pytest.mark.parametrize("identifier", ["Roe {}", "s471{}", "{}@x.edu"])
+def test_profile_names_of_github_change_no_account(identifier):
+    text = f"identifier,github_username,name\n{identifier},ar,{{}}\n{identifier},bd,{{}}"
+    first = people_of(text.format("a", "", "b", ""))
+    for names in (("", "benbo"), ("annie", "benbo")):
+        assert people_of(text.format("a", names[0], "b", names[1]), imported=first) == first
+
+
+@pytest.mark.parametrize("secret", [None, b"secret"])
+def test_a_latecomer_or_a_forgotten_column_doubles_nobody(secret):
+    text = "Name,Your email\nAnn,a@x.edu\nBen,b@x.edu\nCy,"
+    first = people_of(text, secret=secret)
+    assert people_of(f"{text}\nDi,\nEd,", imported=first, secret=secret)[:3] == first
+    wide = "Name,a,b,c,d,e,f,Contact\n" + "".join(f"{f'{name},' * 7}{name}@x.edu\n" for name in ("Ann", "Ben"))
+    sparse = "Name,Contact\nAnn,a@x.edu\nBen,\nCy,"
+    for before, columns, after in (
+        (sparse, ("email=Contact",), sparse),
+        (wide, ("email=Contact",), wide),
+        (wide, ("name=Contact",), wide),
+        (text, (), f"{text}\nDi,a@x.edu\nEd,a@x.edu"),
+    ):
+        first = people_of(before, *columns, secret=secret)
+        with pytest.raises(InvalidCommandError, match=f"line 2: an earlier import made the account {first[0].account}"):
+            people_of(after, imported=first, secret=secret)
+    teacher = people_of("Name\nRoe", secret=secret)
+    assert len(people_of("Name,Teacher\nAnn,Roe\nBen,Roe\nCy,Roe", imported=teacher, secret=secret)) == 3
 
 
 @pytest.mark.parametrize("secret", [None, b"secret"])
@@ -317,7 +379,7 @@ def test_other_columns_never_give_a_second_account(secret):
 
 
 def test_the_sheet_with_people_is_found_in_a_workbook():
-    data = workbook({"Plan": [["week", "topic"]], "7b": [["姓名", "ID", "USD"], ["李明", 1042, 12.5]]})
+    data = workbook({"Plan": [["week", "login"]], "7b": [["姓名", "ID", "USD"], ["李明", 1042, 12.5]]})
     (person,) = read_roster(data, ASSETS, ()).people
     assert (person.name, person.detail, person.deposits[0].amount) == ("李明", "1042", "12.50")
     with pytest.raises(InvalidCommandError, match="the sheets 7a, 7b all have people"):
