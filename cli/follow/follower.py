@@ -125,7 +125,7 @@ class Follower:
         return position
 
     async def _begin(self) -> Position:
-        """Checks that the copy and the cluster belong together. Makes the tables, or converts them."""
+        """Checks that the copy and the cluster belong together. Makes the tables and views, or converts them."""
         position = self._database.position()
         answer = await self._ask_first()
         if not _origin_of(answer)[1]:
@@ -146,7 +146,10 @@ class Follower:
             raise self._restored()
         if position.version < VERSION:
             self._database.upgrade()
-            tell(f"the tables in {self._database.name} have new columns for corrections and dividends")
+            tell(
+                f"the tables in {self._database.name} have new columns for corrections and dividends; in SQLite, they "
+                "also have views such as trades_numeric"
+            )
             return await self._begin()
         # The follower of an earlier release passes corrections without marking them. This answer has all of them.
         first_stretch = cast("Json", answer.document)
