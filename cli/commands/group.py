@@ -161,6 +161,9 @@ def import_(
     pseudonyms: bool = options.flag(
         "--pseudonyms", "Give accounts such as trader-3f9a1c22b0, so that no name reaches the exchange."
     ),
+    other_people: bool = options.flag(
+        "--other-people", "These are not the people to whom another admin key has given pseudonyms."
+    ),
     dry_run: bool = options.flag("--dry-run", "Check the roster and show what would be done. Change nothing."),
     access: Access,
     output: options.Output = None,
@@ -188,6 +191,8 @@ def import_(
             assets = {one["asset"]: one["decimals"] for one in await client.assets(consistency="linearizable")}
             read = partial(read_roster, data, assets, deposits or [], sheet, named or [])
             roster = await _checked(client, read, listed, access, hides=pseudonyms)
+            if not other_people:
+                _refuse_foreign_pseudonyms(roster, listed, access.api_key)
         except InvalidCommandError as error:
             raise WrongUsageError(f"{file} was not imported, and nothing has changed:\n{error}") from error
         except ProblemError as error:
@@ -301,7 +306,6 @@ async def _checked(
     owners = await _owners(client, listed)
     earlier, is_complete = await _earlier_deposits(client)
     roster = _read(read, owners.imported(earlier), _admin_secret(access), hides=hides)
-    roster.notes += _foreign_pseudonyms(listed, access.api_key) if hides else []
     check_owners(roster, owners)
     mark_done(roster, earlier, is_complete=is_complete)
     await _check_room(client, roster)
@@ -331,21 +335,21 @@ def _read(read: Callable[..., Roster], imported: set[str], secret: bytes | None,
     return roster
 
 
-def _foreign_pseudonyms(listed: Sequence[ApiKey], api_key: str | None) -> list[str]:
-    """A warning, if people may have pseudonyms that this key cannot recognise."""
+def _refuse_foreign_pseudonyms(roster: Roster, listed: Sequence[ApiKey], api_key: str | None) -> None:
+    """Raises InvalidCommandError if the people of a new roster may have pseudonyms that this key cannot recognise."""
     from raftbook.security.signing import parse_key
     from raftbook.serving.group.keys import keys_of
     from raftbook.serving.group.pseudonyms import PSEUDONYM
 
-    assert api_key is not None
-    given = {account for key in listed for account in key["accounts"] if PSEUDONYM.fullmatch(account)}
-    if all(key.state != "foreign" for key in keys_of(given, parse_key(api_key), listed).values()):
-        return []
-    warning = (
-        "warning: another admin key has given pseudonyms here; if they are for the same people, import with that "
-        "key, since yours gives them second accounts"
-    )
-    return [warning]
+    accounts = {account for key in listed for account in key["accounts"]}
+    if api_key is None or any(person.account in accounts for person in roster.people):
+        return
+    given = keys_of(set(filter(PSEUDONYM.fullmatch, accounts)), parse_key(api_key), listed)
+    if any(key.state == "foreign" for key in given.values()):
+        raise InvalidCommandError(
+            "another admin key has given pseudonyms here; for the same people, import with that key, since yours gives "
+            "them second accounts and deposits; for other people, add --other-people"
+        )
 
 
 async def _owners(client: RaftbookClient, listed: Sequence[ApiKey]) -> Owners:

@@ -12,6 +12,7 @@ from cli.common.options import DEFAULT_ACCOUNT
 from cli.display.errors import sentence_of, tell_warning
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.queries.attention import RUNS_ALONE, cluster_needs, need, needs_of, no_quorum
+from raftbook.vocabulary.commands import COMMANDS, SetAccountLimits
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 _Rows = TypeVar("_Rows", bound=Sized)
 _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
     (None, "unknown_question"): "`raftbook question list` lists the questions",
+    ("add_question", "instrument_exists"): "`raftbook question list` shows the questions that exist",
     (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",
     ("settle", "invalid_question"): "use `raftbook question settle`",
     ("settle", "already_settled"): "`raftbook correct settlement` enters another result",
@@ -105,9 +107,11 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason in (Reason.UNKNOWN_SYMBOL.value, Reason.UNKNOWN_ORDER.value) and symbol is not None:
         unknown = await unknown_symbol(client, str(symbol))
         if unknown is not None and command.get("op") == "correct_settlement":
-            return f"{unknown}. For a question, give --winner or --void"
+            return f"for a question, give --winner or --void; {unknown}"
         if unknown is not None:
             return unknown
+    if reason == Reason.INSUFFICIENT_FUNDS.value and command.get("from_account") is not None:
+        await warn_of_account(client, command["from_account"])
     if reason == Reason.UNKNOWN_ASSET.value and command.get("asset") is not None:
         return await _unknown(client.balances(asset=str(command["asset"])), Reason.UNKNOWN_ASSET)
     if reason == Reason.ASSET_EXISTS.value and not report.get("detail"):
@@ -131,9 +135,15 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
             f"account {account} has no order {name}; if another account has it, add --account; "
             f"`raftbook orders --account {account}` lists the orders of this one"
         )
-    if reason == "forbidden" and account == DEFAULT_ACCOUNT and command.get("op") != "set_account_limits":
+    if reason == "forbidden" and account == DEFAULT_ACCOUNT and _is_for_account(command):
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
     return _REMEDIES.get((command.get("op"), reason)) or _REMEDIES.get((None, reason))
+
+
+def _is_for_account(command: Mapping[str, Any]) -> bool:
+    """Whether it has `--account`, with the default account if that is left out."""
+    kind = COMMANDS.get(str(command.get("op")))
+    return kind is not None and kind is not SetAccountLimits and {"account", "orders"} & {*kind._fields} != set()
 
 
 def how_to_stop(symbol: str) -> str:

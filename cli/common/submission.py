@@ -187,7 +187,9 @@ def _submit_again(command: Json) -> str:
     """What to do if the outcome is unknown. Names the id of the command, since the user may not have chosen it."""
     from raftbook.client.submitting import may_be_repeated
 
-    if command["op"] in ("add_question", "correct_trade", "correct_settlement", "correct_question", "pay_dividend"):
+    if command["op"] == "add_question":
+        return "run the same command again; it is refused if the question was added"
+    if command["op"] in ("correct_trade", "correct_settlement", "correct_question", "pay_dividend"):
         return "run the same command again; it is executed only once"
     if not may_be_repeated(command):
         return "check what it has changed before you submit it again"

@@ -66,9 +66,9 @@ def event_words(event: Json) -> str | None:
 
 def subject_lines(tried: Json) -> list[str]:
     """What a dry run is about."""
-    lines = [f"{one['symbol']} is settled at {one['price']}." for one in tried["results"]]
+    lines = [f"{one['symbol']} would be settled at {one['price']}." for one in tried["results"]]
     if "trade" in tried:
-        words = "This takes back that {buyer} bought {quantity} {symbol} at {price} from {seller}."
+        words = "The trade to take back: {buyer} bought {quantity} {symbol} at {price} from {seller}."
         lines.append(words.format_map(tried["trade"]))
     return lines
 

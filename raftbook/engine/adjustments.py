@@ -69,16 +69,18 @@ class Shortfall(NamedTuple):
 class Plan:
     """What an adjustment would do. With `is_duplicate`, it has only the record of the first time.
 
-    `prices` are new results of contracts, by symbol. `fills` are the two sides of a trade that is taken back, and
-    `positions` the positions that their accounts then have in its `contract`.
+    `totals` has what each account gets in all, by account and asset. `prices` are new results of contracts, by symbol.
+    `fills` are the two sides of a trade that is taken back, and `positions` the positions that their accounts then have
+    in its `contract`.
     """
 
-    __slots__ = ("contract", "fills", "is_duplicate", "movements", "positions", "prices", "record")
+    __slots__ = ("contract", "fills", "is_duplicate", "movements", "positions", "prices", "record", "totals")
 
     def __init__(self, record: AdjustmentRecord, *, is_duplicate: bool = False) -> None:
         self.record = record
         self.is_duplicate = is_duplicate
         self.movements: list[Movement] = []
+        self.totals: dict[tuple[str, str], int] = {}
         self.prices: dict[str, int] = {}
         self.fills: list[tuple[FillCorrection, Fill]] = []
         self.contract: Contract | None = None
@@ -89,14 +91,7 @@ class Plan:
     ) -> None:
         if units != 0:
             self.movements.append(Movement(account, asset, units, cause, symbol, order_id))
-
-    def totals(self) -> dict[tuple[str, str], int]:
-        """What each account gets in all, by account and asset."""
-        totals: dict[tuple[str, str], int] = {}
-        for movement in self.movements:
-            key = movement.account, movement.asset
-            totals[key] = totals.get(key, 0) + movement.units
-        return totals
+            self.totals[account, asset] = self.totals.get((account, asset), 0) + units
 
 
 def adjust(state: State, command: Adjustment) -> None:
@@ -116,7 +111,8 @@ def adjust(state: State, command: Adjustment) -> None:
         assert isinstance(command, CorrectTrade)
         journal.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
     enter_prices(state, plan.prices)
-    for (name, asset), units in plan.totals().items():
+    for (name, asset), units in plan.totals.items():
+        journal.note_long_work()
         balance = state.funds.balance(state.registry.account(name), asset)
         amount: int = balance.amount  # Compiled, its own type holds only 64 bits.
         balance.amount = amount + units
@@ -167,7 +163,7 @@ def refusal_of_plan(state: State, plan: Plan) -> Refusal | None:
 
 def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
     """Sorted by account and asset. With another position, the orders of an account may hold more or less."""
-    changes = plan.totals()
+    changes = dict(plan.totals)
     if plan.contract is not None:
         asset = state.instruments[plan.record.symbol or ""].quote_asset or ""
         for name, quantity in plan.positions.items():
@@ -364,9 +360,12 @@ def _plan_of_question(state: State, command: CorrectQuestion) -> Plan | Refusal:
     answers = named_answers(state, command.question, command.winner, command.void)
     if isinstance(answers, Refusal):
         return answers
+    prices = prices_of(answers, command.question, command.winner)
+    if isinstance(prices, Refusal):
+        return prices
     record = _record(state, AdjustmentType.QUESTION, command.explanation)
     record = record._replace(question=command.question, winner=command.winner)
-    return _plan_of_prices(state, record, prices_of(answers, command.question, command.winner))
+    return _plan_of_prices(state, record, prices)
 
 
 def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, int]) -> Plan | Refusal:
@@ -379,7 +378,7 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
         return Plan(known, is_duplicate=True)
     changed = [symbol for symbol in plan.prices if state.books[symbol].settlement_price is not None]
     if not changed:
-        return Refusal(Reason.NOT_SETTLED, "no result was entered that would change; settle it instead")
+        return Refusal(Reason.NOT_SETTLED, "there is no result to correct; settle it first")
     for symbol in changed:
         settlement = state.books[symbol].listing.settlement
         assert settlement is not None
@@ -393,6 +392,7 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
         if contract.holders:
             return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
         for account, quantity in contract.settled_positions:
+            state.journal.note_long_work()
             units = contract.value(quantity, price) - contract.value(quantity, contract.settlement_price or 0)
             plan.move(account, settlement.quote_asset, units, Cause.SETTLEMENT_CORRECTION, symbol)
     return plan
@@ -424,6 +424,7 @@ def _plan_of_dividend(state: State, command: PayDividend) -> Plan | Refusal:
     divisor = POWERS_OF_TEN[assets[command.asset].decimals + amount.decimals]
     plan, total = Plan(record), 0
     for name in sorted(state.registry.accounts):
+        state.journal.note_long_work()
         balance = state.registry.accounts[name].balances.get(command.asset)
         if balance is not None and name != command.from_account:
             owned: int = balance.amount

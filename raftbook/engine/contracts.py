@@ -31,7 +31,10 @@ def settle(state: State, command: Settle) -> None:
         state.journal.repeated_book_event(INSTRUMENT_SETTLED, book, price)
     else:
         settle_at(state, book, price)
-        if state.feature_level >= ADJUSTMENTS_LEVEL and book.instrument.question is None:
+        if book.instrument.question is not None:
+            assert book.listing.contract is not None
+            book.listing.contract.is_ruled_out = True
+        elif state.feature_level >= ADJUSTMENTS_LEVEL:
             keep_correctable(state, book)
 
 
@@ -45,7 +48,7 @@ def settle_at(state: State, book: OrderBook, price: int) -> None:
         state.timetable.add_unpaid(book)
     if contract.settlement_price is None and state.feature_level >= ADJUSTMENTS_LEVEL:
         contract.settled_positions = [(one.account, one.quantity) for one in contract.holders if one.quantity != 0]
-        contract.correctable_until = MAX_INTEGER  # An answer stays so until its question is settled.
+        contract.correctable_until = MAX_INTEGER  # An answer's 30 days begin when its question is settled.
     contract.settlement_price = price
     state.journal.book_event(INSTRUMENT_SETTLED, book, price, False)
 

@@ -39,7 +39,7 @@ def add_question(state: State, command: AddQuestion) -> None:
 
 def _instruments_of(state: State, command: AddQuestion) -> list[Instrument] | Refusal:
     if answers_of(state, command.question):
-        return Refusal(Reason.INSTRUMENT_EXISTS, f"the question {command.question} exists; choose another name")
+        return Refusal(Reason.INSTRUMENT_EXISTS, f"the question {command.question} was added before")
     symbols = [symbol_of(command.question, answer) for answer in command.answers]
     if len(symbols) < 2 or len(dict.fromkeys(symbols)) < len(symbols):
         return Refusal(Reason.INVALID_QUESTION, "a question needs two or more answers, each with a name of its own")
@@ -100,8 +100,6 @@ def settlement_prices(state: State, command: SettleQuestion) -> dict[str, int] |
         return {}
     if not is_possible:
         return Refusal(Reason.ALREADY_SETTLED, "another result was entered; correct the settlement to change it")
-    if command.winner is None and len(left) == 1:
-        return Refusal(Reason.INVALID_QUESTION, f"only {left[0].symbol} is left; name it as the winner")
     return prices_of(left, command.question, command.winner)
 
 
@@ -118,12 +116,16 @@ def named_answers(state: State, question: str, winner: str | None, void: bool | 
     return answers
 
 
-def prices_of(answers: list[OrderBook], question: str, winner: str | None) -> dict[str, int]:
-    """By symbol. Without a winner they share equally, and the first ones get the ticks that are left over."""
+def prices_of(answers: list[OrderBook], question: str, winner: str | None) -> dict[str, int] | Refusal:
+    """By symbol. Without a winner, those that were not ruled out share; the first ones get the ticks left over."""
     if winner is not None:
         return {book.symbol: WINNING_PRICE if book.symbol == symbol_of(question, winner) else 0 for book in answers}
-    share, rest = divmod(WINNING_PRICE, len(answers))
-    return {book.symbol: share + int(place < rest) for place, book in enumerate(answers)}
+    sharing = [book.symbol for book in answers if book.listing.contract and not book.listing.contract.is_ruled_out]
+    if len(sharing) == 1:
+        return Refusal(Reason.INVALID_QUESTION, f"only {sharing[0]} is left; name it as the winner")
+    share, rest = divmod(WINNING_PRICE, len(sharing))
+    shares = {symbol: share + int(place < rest) for place, symbol in enumerate(sharing)}
+    return {book.symbol: shares.get(book.symbol, 0) for book in answers}
 
 
 def enter_prices(state: State, prices: dict[str, int]) -> None:

@@ -201,6 +201,7 @@ def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: Plain
         plain(book.halt, level),
         unfinished,
         correctable,
+        (contract is not None and contract.is_ruled_out) or None,
     ]
     return None if all(field in (None, []) for field in fields) else write_row(VenueRow, fields, level)
 
@@ -481,6 +482,7 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
             balance = state.registry.account(held.account).balance(settlement.quote_asset)
             contract.set_position(contract.position(held.account, balance), held.quantity, held.paid)
         contract.collateral = contract.owed()
+        contract.is_ruled_out = bool(row.is_ruled_out and book.instrument.question and row.settlement_price is not None)
         if row.correctable is not None:
             until, contract.settled_positions = row.correctable
             state.adjustments.keep_correctable(contract, until, state.journal.time)

@@ -51,11 +51,6 @@ def questions_of(state: State) -> dict[str, list[str]]:
     return questions
 
 
-def result_of(state: State, symbol: str) -> int | None:
-    """The price at which a contract is settled."""
-    return state.exchange.books[symbol].settlement_price
-
-
 class Outcome(NamedTuple):
     """What a command would do. `amounts` and `shortfalls` have an account, an asset and an amount, and are sorted.
 
@@ -100,7 +95,7 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
     refusal = refusal_of_plan(exchange, plan) if isinstance(plan, Plan) else None
     if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
         return Outcome("refused", refusal)
-    prices, totals = (plan.prices, Counter(plan.totals())) if isinstance(plan, Plan) else (plan, Counter())
+    prices, totals = (plan.prices, Counter(plan.totals)) if isinstance(plan, Plan) else (plan, Counter())
     for symbol, price in prices.items():
         book = exchange.books[symbol]
         contract, asset = book.listing.contract, book.instrument.quote_asset

@@ -153,7 +153,7 @@ def cure_of_refusal(files: ClientFiles) -> str:
 
 
 def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now: datetime) -> Expiry:
-    """The node's certificate.
+    """Returns when the certificate and its CA expire.
 
     Raises CertificateError if a file is not suitable for a node with this id on these hosts.
     """

@@ -89,15 +89,14 @@ _PRICE: Final = Amount("The limit price, a multiple of the tick size.", "100.25"
 _STOP_PRICE: Final = Amount("A trade at or through this price triggers the stop.", "99.50", is_price=True)
 _FLOOR_PRICE: Final = Amount("Makes a contract: the lowest price at which it can be settled.", "0", lowest=ANY_NUMBER)
 _CAP_PRICE: Final = Amount("The highest price at which a contract can be settled.", "1", lowest=ANY_NUMBER)
+_FEE: Final = "In percent of what a trade costs; in a contract, of the smaller stake. Default: 0."
 _MAKER_FEE: Final = Amount(
-    "In percent of what a trade costs. Default: 0. The maker gets a negative fee.",
+    f"{_FEE} The maker gets a negative fee.",
     "0.05",
     lowest=ANY_NUMBER,
     unit="percent as a decimal number",
 )
-_TAKER_FEE: Final = Amount(
-    "In percent of what a trade costs. Default: 0.", "0.1", lowest=0, unit="percent as a decimal number"
-)
+_TAKER_FEE: Final = Amount(_FEE, "0.1", lowest=0, unit="percent as a decimal number")
 _FEE_ASSET: Final = Added(4, "With `received`, a buyer pays its fee in the asset that it buys. Default: quote.")
 _SELF_TRADES: Final = Added(
     5, "With `forbidden`, no account trades with itself, not even in an auction. Default: allowed."

@@ -283,6 +283,7 @@ class VenueRow(NamedTuple):
     halt: Annotated[HaltRow, Added(5)] | None = None
     unfinished: Annotated[tuple[bool, list[tuple[Positive, Reason]]], Added(5)] | None = None
     correctable: Annotated[tuple[Natural, list[tuple[_Account, _AnyAmount]]], Added(6)] | None = None
+    is_ruled_out: Annotated[bool, Added(6)] | None = None
 
 
 class BookRow(_Row):

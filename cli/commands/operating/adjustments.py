@@ -11,6 +11,7 @@ from cli.commands.operating import consequences
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first, will_ask
+from cli.common.diagnosis import warn_of_account
 from cli.common.submission import op_of, submit_and_report, with_plain_numbers
 from cli.display.adjustments import ADJUSTMENTS, dry_run_view, questions_view
 from cli.display.errors import ExitCode, WrongUsageError, tell
@@ -58,6 +59,8 @@ def _carry_out(
     kind: type[Command], fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
 ) -> None:
     """A dry run exits with 1 if the command would be refused."""
+    if fields.get("explanation", "why").isspace():
+        raise WrongUsageError("--reason is blank; say why, in words that the traders can read")
     if dry_run or will_ask(yes):
         from raftbook.formats.json import KeptConditions, command_from_fields
 
@@ -69,6 +72,8 @@ def _carry_out(
         if dry_run:
             print_result(tried, output, dry_run_view)
         if tried["outcome"] == "refused":
+            if tried["shortfalls"]:
+                talk(access, lambda client: warn_of_account(client, fields.get("from_account")))
             tell(f"it would be refused with {tried['reason']}: {tried['detail']}")
             raise typer.Exit(ExitCode.FAILED)
         if dry_run:
@@ -83,7 +88,7 @@ def _carry_out(
 def trade(
     *, fields: Trade, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
 ) -> None:
-    """Takes a trade back. Both sides get back what they gave, and their fees. Their orders stay as they are."""
+    """Takes a trade back. The effect is that of the opposite trade, and the fees go back. The orders stay."""
     _carry_out(CorrectTrade, fields, access, output, dry_run=dry_run, yes=yes)
 
 

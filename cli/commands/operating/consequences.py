@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _FINAL: Final = "This cannot be undone."
 _CORRECTABLE: Final = "From feature level 6 on, `raftbook correct settlement` can change the result for 30 days."
+_RULED_OUT: Final = "Only a correction that ends the whole question can still make this answer the winner."
 _AMOUNTS_SHOWN: Final = 20
 OF_NEW_CLUSTER_ID: Final = (
     "The old voters cannot vouch for a cluster with a new id, so the instances of participants stop. Most voters of "
@@ -63,7 +64,9 @@ async def of_ending(symbol: str, client: RaftbookClient) -> str:
 
 async def of_settling(payout: Json, status: str, client: RaftbookClient) -> str:
     ending = [] if status == "ended" else [await of_ending(payout["symbol"], client)]
-    return "\n".join([f"{payout_words(payout)}.", *ending, _CORRECTABLE])
+    instruments = await client.instruments(include_ended=True)
+    is_answer = any(one["symbol"] == payout["symbol"] and "question" in one for one in instruments)
+    return "\n".join([f"{payout_words(payout)}.", *ending, _RULED_OUT if is_answer else _CORRECTABLE])
 
 
 async def of_adjusting(tried: Json, client: RaftbookClient) -> str:

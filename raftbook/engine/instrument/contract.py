@@ -88,6 +88,7 @@ class Contract:
 
     A settlement can be corrected up to the log time `correctable_until`. For that, `settled_positions` has the account
     and the quantity of each position that was not zero. After that time, neither is part of the state.
+    An answer of a question `is_ruled_out` if it was settled alone.
     """
 
     __slots__ = (
@@ -97,6 +98,7 @@ class Contract:
         "correctable_until",
         "floor",
         "holders",
+        "is_ruled_out",
         "open_interest",
         "positions",
         "settled_positions",
@@ -114,6 +116,7 @@ class Contract:
         self.open_interest = 0
         self.collateral = 0
         self.settlement_price: int | None = None
+        self.is_ruled_out = False
         self.correctable_until: int = NONE
         self.settled_positions: list[tuple[str, int]] = []
 

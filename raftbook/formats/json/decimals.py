@@ -92,7 +92,7 @@ class Decimals:
 
     def _asset_of(self, command: Mapping[str, object]) -> str | None:
         """What the money in this command counts."""
-        asset = command.get("asset") or command.get("quote_asset")
+        asset = command.get("paid_asset") or command.get("asset") or command.get("quote_asset")
         if isinstance(asset, str):
             return asset
         symbol = self._symbol_of(command)
@@ -105,6 +105,8 @@ class Decimals:
         return None if symbol is None else str(symbol)
 
     def _of_field(self, field: str, command: Mapping[str, object]) -> int | None:
+        if "paid_asset" in command:  # A dividend for one unit can have any decimals.
+            return None
         if field in ("amount", "credit_limit"):
             return self._of_asset(str(command.get("asset")))
         pair = self._of_command(command)

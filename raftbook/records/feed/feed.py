@@ -20,7 +20,7 @@ from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed
 from raftbook.records.feed.tapes import Tapes
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
-from raftbook.vocabulary.events import Event, FillCorrection, PositionEvent, Trade
+from raftbook.vocabulary.events import AccountEvent, Event, FillCorrection, PositionEvent, Trade, TransferEvent
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import Instrument
 
@@ -37,6 +37,7 @@ class FeedEntry:
     __slots__ = (
         "_by_account",
         "_events",
+        "_of_money",
         "_paid",
         "_result",
         "_with_money",
@@ -58,6 +59,7 @@ class FeedEntry:
         self._events: tuple[Event, ...] | None = None
         self._by_account: dict[str, list[Event]] | None = None
         self._with_money: set[str | None] | None = None
+        self._of_money: list[Event] | None = None
         self._paid: dict[str, list[str]] | None = None
 
     @property
@@ -79,6 +81,13 @@ class FeedEntry:
         if self._with_money is None:
             self._with_money = accounts_with_money(self.events, instruments)
         return account in self._with_money
+
+    @property
+    def of_money(self) -> list[Event]:
+        """Its trades, transfers and changes of credit. O(events) the first time."""
+        if self._of_money is None:
+            self._of_money = [one for one in self.events if isinstance(one, Trade | TransferEvent | AccountEvent)]
+        return self._of_money
 
     @property
     def paid(self) -> dict[str, list[str]]:

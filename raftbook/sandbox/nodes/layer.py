@@ -48,7 +48,7 @@ _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RECONNECT_S: Final = 10.0
 """For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
 _LAST_ANSWERS_S: Final = 0.1
-"""A ban ends a connection so much later, so that the request that began it gets its 418."""
+"""A ban ends a connection this much later, so that the request that began it gets its 418."""
 _MOST_TOLD_BYTES: Final = 300
 _MOST_UNKNOWN: Final = 100
 _DERIVATIVE_PATHS: Final = ("/fapi/", "/dapi/", "/sapi/v1/margin/", "/sapi/v1/futures/")

@@ -172,8 +172,9 @@ def test_with_pseudonyms_the_names_stay_on_this_machine(url, tmp_path):
 
     # Without the secret, the same roster gives nothing that the exchange has.
     other = json.loads(run("account", "create", "other", "--role", "admin").stdout)["key"]
-    guess = run("account", "import", roster, "--pseudonyms", "--dry-run", key=other)
-    assert "another admin key has given pseudonyms" in guess.stderr
+    for more in ((), ("--pseudonyms",)):
+        assert "another admin key has given" in run("account", "import", roster, *more, key=other, code=2).stderr
+    guess = run("account", "import", roster, "--pseudonyms", "--other-people", "--dry-run", key=other)
     assert {one["account"] for one in json.loads(guess.stdout)["people"]}.isdisjoint(accounts)
     assert "nobody of" in names(key=other)[1]
     assert key_name(jose, "José", "jose@example.edu", "") != people[0]["key_name"]

@@ -171,10 +171,10 @@ class AccountEvents:
                 # The orders of other instruments, such as contracts, change balances too.
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if entry.may_change_balances(self.account, instruments):
-            for asset, delta in self._transfers(entry.events):
+            for asset, delta in self._transfers([*own, *entry.of_money]):
                 yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
                 assets[asset] = None
-            assets |= dict.fromkeys(filter(None, self._received(entry.events, instruments)))
+            assets |= dict.fromkeys(filter(None, self._received(entry.of_money, instruments)))
             assets |= dict.fromkeys(entry.paid.get(self.account, ()))
         if assets:
             balances = [self._balance(asset, feed) for asset in assets]

@@ -44,6 +44,7 @@ class NaiveAdjustments:
     def __init__(self, exchange: FundedRecords) -> None:
         self._exchange, self._money = exchange, exchange.money
         self.records: list[AdjustmentRecord] = []
+        self.ruled_out: list[str] = []
 
     # Settling, and questions.
 
@@ -243,7 +244,10 @@ class NaiveAdjustments:
         self._correct(self._new(AdjustmentType.SETTLEMENT, **fields), known, {command.symbol: price})
 
     def correct_question(self, command: CorrectQuestion) -> None:
-        prices = _shares([*self._named_answers(command)], command)
+        answers = self._named_answers(command)
+        takers = [symbol for symbol in answers if not command.void or symbol not in self.ruled_out]
+        refuse_unless(len(takers) > 1, Reason.INVALID_QUESTION)
+        prices = dict.fromkeys(answers, 0) | _shares(takers, command)
         fields = {"explanation": command.explanation, "question": command.question, "winner": command.winner}
         self._correct(self._new(AdjustmentType.QUESTION, **fields), self._last(question=command.question), prices)
 

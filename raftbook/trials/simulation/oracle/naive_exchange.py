@@ -572,6 +572,7 @@ class NaiveExchange(FundedRecords):
         if instrument.question is not None:
             left = [one for one in self.adjustments.answers(instrument.question).values() if one.settled_at is None]
             refuse_unless(price == 0 and len(left) > 1, Reason.INVALID_QUESTION)
+            self.adjustments.ruled_out.append(symbol)
         self.adjustments.settle_at(symbol, price)
 
     def _raise_level(self, command: commands.RaiseLevel) -> None:

@@ -139,7 +139,8 @@ async def test_a_question_has_its_prices_and_its_result(http):
     ann = {"answer": "ANN", "symbol": "RACE-ANN", "status": "trading", "ask": "0.40", "last_price": "0.30"}
     assert (race["status"], race["answers"][0]) == ("open", ann)
     await enter(http, {"op": "settle_question", "question": "RACE", "void": True})
-    (race,) = await read(http, "/v1/questions")
+    assert await read(http, "/v1/questions", question="CUP") == []
+    (race,) = await read(http, "/v1/questions", question="RACE")
     assert (race["status"], [one["settlement_price"] for one in race["answers"]]) == ("void", ["0.34", "0.33", "0.33"])
 
 

@@ -238,7 +238,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "correct_trade",
         "Corrections",
-        """Takes a trade back: both sides get back what they gave, and their fees. Their orders stay as they are.
+        """Takes a trade back. The effect is that of the opposite trade, and the fees go back. The orders stay.
 
         A trade is taken back only once. If the command is sent again, it is answered as a duplicate.""",
         ("POST", "/v1/trades/{trade_id}/correction"),

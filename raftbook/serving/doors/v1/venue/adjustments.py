@@ -10,8 +10,8 @@ from raftbook.formats.json import Json, command_from_fields, record_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.queries import State
-from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, questions_of, result_of, size_of_dry_run
-from raftbook.queries.markets import last_price_of, status_of, top_of_book
+from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, questions_of, size_of_dry_run
+from raftbook.queries.markets import last_price_of, result_of, status_of, top_of_book
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
@@ -46,8 +46,10 @@ _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimu
 
 _TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, PayDividend, SettleQuestion)
 _OP: Final = choice_parameter("op", "The command.", [op for op, kind in COMMANDS.items() if kind in _TRIED])
+_QUESTION: Final = PATH_PARAMETERS["question"]._replace(required=False)
 _FIELDS: Final = (
-    *(PATH_PARAMETERS[name]._replace(required=False) for name in ("trade_id", "question")),
+    PATH_PARAMETERS["trade_id"]._replace(required=False),
+    _QUESTION,
     SYMBOL,
     ASSET,
     flag_parameter("void", "As in the command."),
@@ -115,14 +117,15 @@ class AdjustmentHandlers(Handlers):
 
         return Copy(size_of_dry_run(self._reads.state, command), lambda: self._reads.state.index, make)
 
-    @read_endpoint("/v1/questions", list[answers.Question], tag="Market")
+    @read_endpoint("/v1/questions", list[answers.Question], query=(_QUESTION,), tag="Market")
     async def list_questions(self, _: Request, query: Query) -> Copy:
         """The questions, oldest first, with the prices and the results of their answers."""
         await settle_read(self._desk, query)
 
         def make() -> Items:
             state = self._reads.state
-            return Items([_question(state, *one) for one in questions_of(state).items()], lambda row: row)
+            wanted = [one for one in questions_of(state).items() if query["question"] in (None, one[0])]
+            return Items([_question(state, *one) for one in wanted], lambda row: row)
 
         return Copy(len(instruments_of(self._reads.state)), lambda: self._reads.state.index, make)
 

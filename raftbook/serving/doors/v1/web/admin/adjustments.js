@@ -43,7 +43,10 @@ export async function chooseWinner(venue, question, op) {
   const options = { "": "Choose …", ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };
   await askWithDryRun(venue, {
     title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
-    text: isFirst ? "This ends the trading in all its answers, and cancels their orders." : "Each position gets or pays the difference.",
+    text: [
+      answers.some((each) => each.settlement_price === undefined) && "This ends the trading in all its answers, and cancels their orders.",
+      !isFirst && "Each position gets or pays the difference.",
+    ].filter(Boolean).join(" "),
     fields: [{ name: "winner", label: "Winner", options, value: "", required: true, isWide: true }, ...(isFirst ? [] : [EXPLANATION])],
     yes: isFirst ? "Settle" : "Correct",
     commands: ({ winner, ...rest }) => [{ op, question, ...(winner === VOID ? { void: true } : { winner }), ...rest }],
@@ -68,7 +71,7 @@ export function correctResult(venue, { symbol, question }) {
 function takeBack(venue) {
   return askWithDryRun(venue, {
     title: "Take back a trade",
-    text: "Both sides get back what they gave, and their fees. Their orders stay as they are. This cannot be undone.",
+    text: "The effect is that of the opposite trade, and the fees go back. The orders stay as they are. This cannot be undone.",
     fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION],
     yes: "Take back",
     commands: (values) => [{ op: "correct_trade", ...values }],

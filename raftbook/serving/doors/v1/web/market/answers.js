@@ -39,7 +39,7 @@ export class AnswerList {
     if (!this.#chosen?.question || this.#isLoading) return;
     this.#isLoading = true;
     // Without an answer the last prices stay; the top bar tells about the connection.
-    const answer = await this.#api.get("/v1/questions").catch(() => null);
+    const answer = await this.#api.get(`/v1/questions?question=${this.#chosen.question}`).catch(() => null);
     this.#isLoading = false;
     this.#question = answer?.document.find(({ question }) => question === this.#chosen?.question) ?? this.#question;
     this.#render();
