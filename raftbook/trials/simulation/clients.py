@@ -15,6 +15,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
+from raftbook.trials.simulation.adjustment_workload import AdjustmentFlow
 from raftbook.trials.simulation.mistakes import mistake
 from raftbook.trials.simulation.mix import Feature, Mix, random_of
 from raftbook.trials.simulation.venue_workload import VenueFlow
@@ -35,7 +36,7 @@ from raftbook.vocabulary.commands import (
     Tick,
 )
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import VENUE_LEVEL, Number
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
 """Instruments with money. Clients trade in them as soon as their node has the feature level for that."""
@@ -50,6 +51,7 @@ class _Use(NamedTuple):
 
 _USES: Final = {
     Feature.MISTAKES: _Use(VENUE_LEVEL, 0.2),
+    Feature.ADJUSTMENTS: _Use(ADJUSTMENTS_LEVEL, 0.15),
     Feature.ACCOUNT_LIMITS: _Use(FIRST_LEVELS[SetAccountLimits], 0.02),
     Feature.VENUE: _Use(VENUE_LEVEL, 0.4),
     Feature.LISTS: _Use(FIRST_LEVELS[NewList], 0.3),
@@ -94,6 +96,7 @@ class SimulatedClient:
         self._flow = flow(client_order_id_prefix=f"{name}-")
         self._flow_with_money = flow(client_order_id_prefix=f"{name}-money-", backed=BACKED)
         self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
+        self._adjustments = AdjustmentFlow(self._random, name)
         self._is_stopped = False
         self._node = self._random.choice(list(cluster.nodes.values()))
         self._open: list[_Request] = []
@@ -124,6 +127,8 @@ class SimulatedClient:
     def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
+        if self._wants(Feature.ADJUSTMENTS):
+            return self._adjustments.command(self._node.state.exchange)
         command = next(commands)
         if self._sets_not_after and isinstance(command, NewOrder | NewList):
             return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)

@@ -39,6 +39,8 @@ class Feature(StrEnum):
     """With FIX: small limits on reports, many idle sessions, bursts, and late readers."""
     HEAVY_TRADER = auto()
     INSTANCE = auto()
+    ADJUSTMENTS = auto()
+    """Questions, corrections, dividends and limits on positions."""
 
 
 SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}

@@ -30,6 +30,7 @@ OUT_OF_REACH = {
     "reasons": {
         *("malformed", "credit_in_use", "node_exists", "unknown_session", "wrong_number", "reports_at_risk"),
         *(f"too_many_{what}" for what in ("keys", "nodes", "voters", "transfers", "matches", "sessions")),
+        *("too_many_adjustments", "too_late_to_correct"),  # They need 500,000 adjustments, or 30 days.
     },
     "events": {"session_forgotten"},
     "recoveries": set(),

@@ -156,3 +156,4 @@ def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
         require(exchange.usage(account) == naive.usage(account), "serial execution ends with other limits or usage")
     require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
     require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")
+    require(exchange.adjustments.records == naive.adjustments.records, "serial execution ends with other adjustments")

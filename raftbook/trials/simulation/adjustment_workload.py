@@ -1,0 +1,75 @@
+"""The commands of an operator who runs one question after the other, corrects trades and results, and pays dividends.
+
+All clients use the same questions, so their accounts trade with each other, and their commands collide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from random import Random
+from typing import Final
+
+from raftbook.engine import Exchange, with_trade
+from raftbook.trials.simulation.workload import MONEY, MONEY_DECIMALS
+from raftbook.vocabulary import commands
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
+
+ANSWERS: Final = ("ANN", "BEN", "CAT")
+MAX_POSITION: Final = 30
+_WHY: Final = "It was a mistake."
+
+
+class AdjustmentFlow:
+    """It needs feature level 6. It trades for `account`, which also pays the dividends."""
+
+    def __init__(self, draw: Random, account: str) -> None:
+        self._draw, self._account = draw, account
+        self._names = (f"{account}-race-{number}" for number in count(1))
+        self._opening: list[Command] = [
+            commands.AddAsset(MONEY, MONEY_DECIMALS),
+            commands.Deposit(account, MONEY, Number(100, 0), next(self._names)),
+        ]
+
+    def command(self, exchange: Exchange) -> Command:
+        """The next one. `exchange` is that of the client's node."""
+        if self._opening:
+            return self._opening.pop(0)
+        draw, statuses = self._draw, exchange.statuses
+        number = next(n for n in count(1) if statuses.get(f"RACE{n}-{ANSWERS[0]}") is not TradingStatus.ENDED)
+        question, winner = f"RACE{number}", draw.choice((*ANSWERS, None))
+        if f"{question}-{ANSWERS[0]}" not in statuses:
+            most = Number(MAX_POSITION, 0)
+            return commands.AddQuestion(question, "Who wins?", ANSWERS, MONEY, None, Number(2, 0), max_position=most)
+        earlier, void = f"RACE{draw.choice((number - 1, number - 1, number))}", True if winner is None else None
+        contracts = [symbol for symbol, one in exchange.instruments.items() if one.is_contract]
+        kinds: dict[Callable[[], Command], int] = {
+            lambda: self._order(f"{question}-{draw.choice(ANSWERS)}"): 10,
+            lambda: self._take_back(exchange): 5,
+            lambda: commands.SettleQuestion(question, winner, void): 1,
+            lambda: commands.CorrectQuestion(earlier, _WHY, winner, void): 2,
+            lambda: commands.CorrectSettlement(draw.choice(contracts), Number(draw.choice((0, 7)), 2), _WHY): 2,
+            lambda: self._dividend(draw.choice([*exchange.assets])): 2,
+        }
+        return draw.choices(list(kinds), list(kinds.values()))[0]()
+
+    def _order(self, symbol: str) -> commands.NewOrder:
+        draw = self._draw
+        terms = Number(draw.randint(30, 32), 2), Number(draw.choice((*range(1, 10), 2 * MAX_POSITION)), 0)
+        names = symbol, self._account, next(self._names)
+        return commands.NewOrder(*names, draw.choice(tuple(Side)), OrderType.LIMIT, TimeInForce.GTC, *terms)
+
+    def _take_back(self, exchange: Exchange) -> commands.CorrectTrade:
+        """One of the last trades of an instrument. Now and then, it is a trade that the node does not know."""
+        traded = [book for book in exchange.books.values() if book.trades]
+        if not traded or self._draw.random() < 0.1:
+            return commands.CorrectTrade(exchange.journal.last_trade_id + 1, _WHY)
+        book = self._draw.choice(traded)
+        trade = decode_trade(self._draw.choice(book.trades[-5:]))
+        return with_trade(commands.CorrectTrade(trade.trade_id, _WHY), trade, book.instrument)
+
+    def _dividend(self, asset: str) -> commands.PayDividend:
+        amount = Number(1, self._draw.choice((0, 4, 7)))
+        return commands.PayDividend(asset, amount, MONEY, self._account, f"q{self._draw.randrange(20)}")
