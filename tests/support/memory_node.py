@@ -190,7 +190,7 @@ class MemoryNode(NodeService):
         if not is_upgraded:
             self._member.releases["old"] = BEFORE_LEVELS
         for node in cluster.values():
-            while not node._member.raft.is_trusted:
+            while not node._member.raft.as_voter.is_trusted:
                 node.wait(raft.election_timeout_min_s)
         self.wait(raft.election_timeout_max_s)
         self._member.releases.pop("old", None)

@@ -6,7 +6,7 @@ process. Therefore the loop writes a batch only if all of this holds:
 
 - The batch is small, and needs only one write and one sync.
 - Recent syncs were fast, and the disk has room.
-- The other voters can go on without this node (`RaftNode.is_dispensable`).
+- The other voters can go on without this node (`Electorate.is_dispensable`).
 
 The loop writes no MARK after its batch, since the next batch says the same. If none comes, the thread writes the MARK.
 
@@ -63,13 +63,13 @@ class LoneWrites:
         if not 0 < wal.waiting_bytes <= SMALL_BATCH_BYTES or not wal.next_batch_is_simple:
             return None
         is_fast = self._lag_s <= TOLERATED_LAG_S and self._clock() >= self._distrusted_until
-        return wal.take_batch() if is_fast and self._room.has_room and self._raft.is_dispensable else None
+        return wal.take_batch() if is_fast and self._room.has_room and self._raft.electorate.is_dispensable else None
 
     def written_by_loop(self, batch: Batch, took_s: float) -> None:
         """The batch of `take_batch` is on disk. What waited for it is sent."""
         self._wal.mark_durable(batch)
         self.note_sync(batch.size_bytes, took_s)
-        self._raft.stood_still(took_s)
+        self._raft.as_voter.stood_still(took_s)
         self._raft.synced()
 
     def note_sync(self, size_bytes: int, took_s: float) -> None:

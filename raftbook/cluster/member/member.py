@@ -9,7 +9,7 @@ Whoever drives it
 - writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
 - writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
   any other member before `step`, so that it confirms new entries before it executes earlier ones;
-- prepares the `raft.installation` of a snapshot from a peer, where there is one, and calls `raft.install`;
+- prepares the `installation` of `raft.as_follower`, where there is one, and calls its `install`;
 - writes a snapshot when `snapshot_due` asks for one, adopts it when `may_adopt` allows, and compacts the log up to
   where `snapshot_written` says.
 
@@ -186,7 +186,7 @@ class Member:
             self._agreed_clock_ns,
             random_source,
         )
-        self.raft.agreed_indexes = self._digests.agreed
+        self.raft.as_follower.agreed_indexes = self._digests.agreed
         self.lone_writes = LoneWrites(folder.wal, self.raft, self.room, clock, settings.raft, settings.zeros_bytes)
 
     # How it stands.
@@ -231,7 +231,7 @@ class Member:
     def is_ready(self) -> bool:
         """There is a leader, and this member has applied what it had committed a moment ago."""
         if self.raft.leads:
-            return self.raft.ready_to_propose and not self.proposer.is_founding
+            return self.raft.as_leader.ready_to_propose and not self.proposer.is_founding
         committed_index = self._leaders_commit_index
         return committed_index is not None and self.raft.applied_index + READY_LAG_ENTRIES >= committed_index
 
@@ -280,7 +280,7 @@ class Member:
 
     def measured(self, figures: StorageFigures) -> bool:
         """How much room the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
-        changed = self.room.measured(figures, self.raft.lacks_room_bytes)
+        changed = self.room.measured(figures, self.raft.as_follower.lacks_room_bytes)
         if changed:
             self._transport.send_many(self._transport.connected, self.own_report())
         return changed
@@ -360,7 +360,7 @@ class Member:
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]], batch_of: str | None = None) -> int:
         """See `submit`. With the name of a client as `batch_of`, the commands go into `batches`."""
-        self.room.check(self._transport.connected, self.raft.voters, is_voter=self.raft.is_voter)
+        self.room.check(self._transport.connected, self.raft.voters, is_voter=self.raft.as_voter.is_voter)
         return self.intake.submit(commands) if batch_of is None else self.batches.submit(batch_of, commands)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -405,9 +405,9 @@ class Member:
             self.heard[peer] = HeardReport(message, self._clock())
             self.room.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
             if message.storage_full:
-                self.raft.pause(peer)
+                self.raft.as_leader.pause(peer)
             else:
-                self.raft.resume(peer)
+                self.raft.as_leader.resume(peer)
             if message.leader is not None and not message.storage_full:  # Otherwise it cannot log off its connections.
                 self._lost_connections.heard(peer)
             self._digests.claimed(peer, Claim(message.digest_index, message.digest))
@@ -432,7 +432,8 @@ class Member:
         if type(message) is VoteRequest and not identity.may_vote_for(peer):
             return
         brings_entries = type(message) in (AppendEntries, SnapshotChunk)
-        if brings_entries and not identity.may_follow(peer, is_installing=self.raft.installation is not None):
+        is_installing = self.raft.as_follower.installation is not None
+        if brings_entries and not identity.may_follow(peer, is_installing=is_installing):
             return
         try:
             self.raft.received(peer, message)
@@ -460,7 +461,7 @@ class Member:
         copy, and leads a second cluster.
         """
         nodes = self.state.exchange.nodes
-        if len(self.raft.voters) == 1 and self.raft.ready_to_propose and nodes and peer not in nodes:
+        if len(self.raft.voters) == 1 and self.raft.as_leader.ready_to_propose and nodes and peer not in nodes:
             raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
 
     def halts(self, error: Exception) -> None:
@@ -505,9 +506,9 @@ class Member:
     def hand_over(self) -> bool:
         """Begin to give leadership away, if this member has it, if possible to one with room on its disk.
 
-        See `RaftNode.hand_over`.
+        See `LeaderSide.hand_over`.
         """
-        return self.raft.hand_over(among=self.proposer.voters_with_room or None)
+        return self.raft.as_leader.hand_over(among=self.proposer.voters_with_room or None)
 
     def report(self) -> None:
         """Tell the peers how this member stands.
@@ -524,13 +525,13 @@ class Member:
         reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
         self.proposer.review(has_learners=any(report.role == "learner" for report in reports))
         if self.raft.leads and self.storage_full and self.proposer.voters_with_room:
-            self.raft.hand_over(among=self.proposer.voters_with_room)
+            self.raft.as_leader.hand_over(among=self.proposer.voters_with_room)
         self._log_off_lost_connections()
 
     # What it does then.
 
     def _log_off_lost_connections(self) -> None:
-        if not self.raft.ready_to_propose:
+        if not self.raft.as_leader.ready_to_propose:
             self._lost_connections.follow()
             return
         exchange = self.state.exchange

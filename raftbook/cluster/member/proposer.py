@@ -95,7 +95,8 @@ class Proposer:
 
     @property
     def _may_propose(self) -> bool:
-        return self._raft.ready_to_propose and self._room.may_propose(self._transport.connected, self._raft.voters)
+        is_ready = self._raft.as_leader.ready_to_propose
+        return is_ready and self._room.may_propose(self._transport.connected, self._raft.voters)
 
     def order_submissions(self) -> None:
         """Packs what waits into entries, and lets log time pass if something is to expire."""
@@ -114,12 +115,12 @@ class Proposer:
             ):
                 entered_at = [run.origin.rpartition(".")[0] for run in runs]
                 entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
-                self._raft.propose(entry, entered_at)
+                self._raft.as_leader.propose(entry, entered_at)
             next_expiry = exchange.next_expiry
             if next_expiry is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
-                self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
+                self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
         """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
@@ -156,7 +157,7 @@ class Proposer:
         """A recovered cluster has its id already."""
         if self._replica.state.index >= self._founding_index:
             cluster_id = self._identity.cluster_id or self._replica.state.cluster_id or new_cluster_id(self._random)
-            self._founding_index = self._raft.propose_cluster_id(cluster_id)
+            self._founding_index = self._raft.as_leader.propose_cluster_id(cluster_id)
 
     @property
     def lacks_founders(self) -> bool:
@@ -167,33 +168,33 @@ class Proposer:
     def _propose_configuration(self, commands: tuple[bytes, ...]) -> int:
         first_sequence = self._replica.state.exchange.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
         run = RawRun(CONFIGURATION_ORIGIN, first_sequence, commands)
-        return self._raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
+        return self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), [run]))
 
     def _help_learners(self, has_learners: bool) -> None:
         is_needed = self.next_voters.needs_entry or has_learners
         if is_needed and self._may_propose and self._raft.in_flight == 0:
             # An entry that is committed without a node's help is what lets it vote.
-            self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
+            self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _change_voters(self) -> None:
         """A leader brings the voters in line with the nodes in the log, one at a time (see membership.py)."""
         nodes = self._replica.state.exchange.nodes
         if nodes:
             # Those that were removed too, until they have read it.
-            self._raft.observers = nodes
+            self._raft.electorate.observers = nodes
         self.next_voters = VoterStep()
         voters, wanted = self._raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
-        if not wanted or not self._may_propose or not self._raft.may_propose_voters:
+        if not wanted or not self._may_propose or not self._raft.as_leader.may_propose_voters:
             return
         if self._folder.journal.newest_list.voters is None and any(node not in voters for node in nodes):
             # A node that joins need not know all founders.
-            self._raft.propose_voters(voters)
+            self._raft.as_leader.propose_voters(voters)
             return
-        self.next_voters = step = next_step(self._node_id, voters, wanted, self._raft.followers())
+        self.next_voters = step = next_step(self._node_id, voters, wanted, self._raft.as_leader.followers())
         if step.voters is not None:
-            self._raft.propose_voters(step.voters)
+            self._raft.as_leader.propose_voters(step.voters)
         elif step.hands_over:
-            self._raft.hand_over(among=[peer for peer in self.voters_with_room if peer in wanted])
+            self._raft.as_leader.hand_over(among=[peer for peer in self.voters_with_room if peer in wanted])
 
     @property
     def voters_with_room(self) -> list[str]:

@@ -260,7 +260,7 @@ class NodeService:
         self.draining = True
         deadline = self.clock() + timeout_s
         while self.clock() < deadline:
-            is_handing_over = self._member.hand_over() or self._member.raft.is_handing_over
+            is_handing_over = self._member.hand_over() or self._member.raft.as_leader.is_handing_over
             self._schedule_step()
             if not is_handing_over:
                 return
@@ -332,7 +332,7 @@ class NodeService:
     @property
     def voters(self) -> tuple[str, ...]:
         """The newest list of voters that this node knows to be committed."""
-        return self._member.raft.committed_voters
+        return self._member.raft.electorate.committed_voters
 
     @property
     def handovers(self) -> Iterable[Handover]:
@@ -706,12 +706,12 @@ class NodeService:
         if type(message) is HandoverNotice or type(message) is KeyNotice:
             self._handover_keeper.told(peer, message)
             return
-        was_trusted = type(message) is LogReminder and self._member.raft.is_trusted
+        was_trusted = type(message) is LogReminder and self._member.raft.as_voter.is_trusted
         try:
             self._member.received(peer, message)
         except (StateDivergedError, LogConflictError) as error:
             self._fail(error)
-        if was_trusted and not self._member.raft.is_trusted:
+        if was_trusted and not self._member.raft.as_voter.is_trusted:
             _log.warning(
                 "this node runs from an old copy of its folder, so it has no vote until it has caught up",
                 seen_by=peer,

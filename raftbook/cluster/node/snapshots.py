@@ -223,7 +223,7 @@ class NodeSnapshots:
 
     def install_if_due(self) -> None:
         """Begin to prepare one that has come from the leader."""
-        installation = self.member.raft.installation
+        installation = self.member.raft.as_follower.installation
         if installation is not None and installation is not self._installing:
             self._installing = installation
             prepare(installation, self._prepared)
@@ -236,11 +236,13 @@ class NodeSnapshots:
         """Raises whatever `failure` halts the node: all but what another transfer can put right."""
         index = installation.info.index
         if failure is None:
-            self.member.raft.install(installation)
+            self.member.raft.as_follower.install(installation)
             self._remove_superseded()
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):
-            self.member.raft.installation_failed(installation, lacks_room=isinstance(failure, StorageFullError))
+            self.member.raft.as_follower.installation_failed(
+                installation, lacks_room=isinstance(failure, StorageFullError)
+            )
             _log.error(
                 "a snapshot from a peer was discarded; the peer has to send it again", index=index, error=str(failure)
             )

@@ -7,7 +7,13 @@
     replicator           what the leader sends to each follower, and what their answers mean
     snapshot_transfer    a snapshot on its way to a follower that is too far behind for the log
     outbox               messages that wait until what they promise is on disk
-    raft_node            all of the above put together: one member of the ordered log
+    electorate           who votes, who else gets the log, and which of them are connected
+    sync_watch           notices a disk that hangs
+    applier              gives committed entries to the state
+    voter_side           a member as a voter and a candidate
+    follower_side        a member as a follower
+    leader_side          a member as the leader
+    raft_node            one member of the ordered log: it gives each message to one of these sides
     ordered_log          how a member stands, and what it feeds: all that the rest of the node sees of it
     sequencer            what waits in the intake becomes entries
 

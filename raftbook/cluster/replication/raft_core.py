@@ -65,6 +65,11 @@ class RaftCore:
         return index
 
     @property
+    def durable_commit_index(self) -> int:
+        """Up to here entries are committed and on this disk: a single node commits in memory before it has synced."""
+        return min(self.commit_index, self._journal.durable_index)
+
+    @property
     def applied_index(self) -> int:
         index: int = self._core._SyncObj__raftLastApplied
         return index
@@ -225,5 +230,7 @@ class RaftCore:
         """A member that may vote from now on has no vote left in the term of the leader that it joined."""
         self._core._SyncObj__setCurrentTerm(self.term, leader)
 
-    def raise_commit_index(self, index: int) -> None:
+    def commit(self, index: int) -> None:
+        """The entries up to `index` are known to be committed."""
         self._core._SyncObj__raftCommitIndex = max(self.commit_index, index)
+        self._journal.committed(index)

@@ -159,7 +159,7 @@ class Installation:
 
     To verify and decode a large one takes seconds, in which a member that did nothing else would answer nobody and be
     missed in a vote. So whoever drives the member calls `prepare` elsewhere, and hands the installation back with
-    `RaftNode.install` or `RaftNode.installation_failed`. Until then the member goes on with the state that it has.
+    `FollowerSide.install` or `installation_failed`. Until then the member goes on with the state that it has.
     """
 
     def __init__(self, info: SnapshotInfo, store: SnapshotStore, replica: StateReplica) -> None:

@@ -19,12 +19,14 @@ from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.member import Member
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.elections import Standing
+from raftbook.cluster.replication.follower_side import FollowerSide
 from raftbook.cluster.replication.guard import Comparison, Mismatch, Verified
 from raftbook.cluster.replication.journal import Journal, ListedVoters
+from raftbook.cluster.replication.leader_side import LeaderSide
 from raftbook.cluster.replication.membership import Follower, Voters, VoterStep, encode_voters
 from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.outbox import Outbox
-from raftbook.cluster.replication.raft_core import RaftCore
+from raftbook.cluster.replication.raft_core import LEADER, RaftCore
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.replicator import Replicator
 from raftbook.cluster.replication.sequencer import Sequencer
@@ -33,6 +35,7 @@ from raftbook.cluster.replication.storage import log_records, write_ahead_log
 from raftbook.cluster.replication.storage.log_records import SegmentReader
 from raftbook.cluster.replication.storage.log_segments import LogImage, segment_name
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
+from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.request import Request
@@ -195,11 +198,11 @@ def _committing_review(review_append: Any, comparison: Comparison, *arguments: A
     return review._replace(commit_index=min(leader_commit_index, last_index))
 
 
-@_remedy("no more is acknowledged than was compared", PYSYNCOBJ, RaftNode, "_answer_append")
-def _boastful_answer(_: Any, node: RaftNode, peer: str, index: int, next_index: int, *, success: bool) -> None:
+@_remedy("no more is acknowledged than was compared", PYSYNCOBJ, FollowerSide, "_answer_append")
+def _boastful_answer(_: Any, node: FollowerSide, peer: str, index: int, next_index: int, *, success: bool) -> None:
     """Acknowledges the whole log."""
     index = max(index, node._journal.last_index) if success else index
-    is_voter = node._standing.is_voter
+    is_voter = node._voter_side.is_trusted
     node._outbox.send(peer, AppendReply(node._core.term, index, next_index, success=success, is_voter=is_voter))
 
 
@@ -214,10 +217,10 @@ def _match_without_own_disk(_: Any, replicator: Replicator, peer: str) -> int:
     return progress.match_index if progress.is_voter else 0
 
 
-@_remedy("the leader's own disk counts", PYSYNCOBJ, RaftNode, "commit_index", _match_without_own_disk)
-def _commit_in_memory(_: Any, node: RaftNode) -> int:
+@_remedy("the leader's own disk counts", PYSYNCOBJ, RaftCore, "durable_commit_index", _match_without_own_disk)
+def _commit_in_memory(_: Any, core: RaftCore) -> int:
     """The leader counts itself among those that have an entry, before its disk has it."""
-    return node._core.commit_index if node.leads else min(node._core.commit_index, node._journal.durable_index)
+    return core.commit_index if core.role == LEADER else min(core.commit_index, core._journal.durable_index)
 
 
 @_remedy("a vote outlives its process", PYSYNCOBJ, Journal, "__init__")
@@ -258,10 +261,10 @@ def _sync_that_forgives(sync: Any, *arguments: Any) -> None:
             sync(*arguments)
 
 
-@_remedy("pre-vote", PYSYNCOBJ, RaftNode, "_ask_for_pre_votes")
-def _campaign_at_once(_: Any, node: RaftNode) -> None:
+@_remedy("pre-vote", PYSYNCOBJ, VoterSide, "_ask_for_pre_votes")
+def _campaign_at_once(_: Any, node: VoterSide) -> None:
     if node._standing.is_voter:
-        node._ballot.open(node._core.term + 1, node._node_id, node.voters)
+        node._ballot.open(node._core.term + 1, node._node_id, node._electorate.voters)
         node._core.campaign()
 
 
@@ -289,10 +292,10 @@ def _repeated_origin(
     folder.origin = f"{node_id}.1"
 
 
-@_remedy("a leader proposes when it has applied what it found", OWN, RaftNode, "ready_to_propose")
-def _leads_and_means_to_stay(_: Any, node: RaftNode) -> bool:
+@_remedy("a leader proposes when it has applied what it found", OWN, LeaderSide, "ready_to_propose")
+def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
     """It proposes at once, before it knows which of its entries have been executed."""
-    return node.leads and node._core.noop_index is not None and not node.is_handing_over
+    return node._leads and node._core.noop_index is not None and not node.is_handing_over
 
 
 @_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
@@ -330,10 +333,11 @@ def _last_origin_first(pack: Any, sequencer: Sequencer, intake: Any, in_flight: 
     return pack(sequencer, intake, in_flight)
 
 
-@_remedy("", OWN, RaftNode, "propose_voters")
-def _propose_any(_: Any, node: RaftNode, voters: Voters) -> int:
+@_remedy("", OWN, LeaderSide, "propose_voters")
+def _propose_any(_: Any, node: LeaderSide, voters: Voters) -> int:
     index = node._core.add(encode_voters(voters))
-    node._follow_list()
+    node._electorate.follow_list()
+    node._replicator.voters = voters
     node.replicate()
     return index
 

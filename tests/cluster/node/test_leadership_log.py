@@ -23,7 +23,7 @@ def hand_over(cluster, leader):
 
 
 def raise_term(cluster, leader):
-    leader.run(lambda: leader.raft._adopt_term(leader.raft.term + 1))
+    leader.run(lambda: leader.raft.as_voter.adopt_term(leader.raft.term + 1))
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftbook.cluster.replication.leader_side import LeaderSide
 from raftbook.cluster.replication.membership import (
     VOTERS_COMMAND,
     Follower,
@@ -19,7 +20,6 @@ from raftbook.cluster.replication.membership import (
     next_step,
 )
 from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, VoteRequest
-from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import ProtocolError
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.invariants import InvariantError, Invariants
@@ -182,12 +182,12 @@ def change(cluster: SimulatedCluster, numbers: str) -> SimulatedNode:
     voters = ids(numbers)
 
     def is_done() -> bool:
-        leader = next((node for node in cluster.leaders if node.raft.may_propose_voters), None)
+        leader = next((node for node in cluster.leaders if node.raft.as_leader.may_propose_voters), None)
         if leader is None:
             return False
-        step = next_step(leader.node_id, leader.raft.voters, voters, leader.raft.followers())
+        step = next_step(leader.node_id, leader.raft.voters, voters, leader.raft.as_leader.followers())
         if step.voters is not None:
-            leader.run(lambda: leader.raft.propose_voters(step.voters))
+            leader.run(lambda: leader.raft.as_leader.propose_voters(step.voters))
         elif step.hands_over:
             leader.run(leader.hand_over)
         elif step.reason and leader.raft.in_flight == 0:
@@ -202,7 +202,7 @@ def change(cluster: SimulatedCluster, numbers: str) -> SimulatedNode:
 def gain_trust(cluster: SimulatedCluster, leader: SimulatedNode) -> None:
     """Every node can get a vote now."""
     cluster.settle()
-    while not all(follower.is_trusted for follower in leader.raft.followers().values()):
+    while not all(follower.is_trusted for follower in leader.raft.as_leader.followers().values()):
         cluster.wait_applied(leader.propose(b"tick"))
 
 
@@ -286,7 +286,7 @@ class TestVoters:
 
             def trade() -> None:
                 for leader in cluster.leaders:
-                    if leader.raft.ready_to_propose:
+                    if leader.raft.as_leader.ready_to_propose:
                         leader.propose(b"%d" % len(executed_at))
                         executed_at.append(cluster.scheduler.now)
                 if is_trading:
@@ -313,7 +313,7 @@ class TestVoters:
             others = [cluster.nodes[node_id] for node_id in ids("123") if node_id != old.node_id]
             cluster.network.cut_off(old.node_id)
             removed = {*old.raft.voters} - {others[0].node_id}
-            old.raft.propose_voters(tuple(sorted(removed)) if numbers == "12" else ids("1234"))
+            old.raft.as_leader.propose_voters(tuple(sorted(removed)) if numbers == "12" else ids("1234"))
             assert len(old.raft.voters) == len(numbers)
             new = cluster.wait_for_leader(*(node.node_id for node in others))
             cluster.wait_applied(new.propose(b"kept"), *(node.node_id for node in others))
@@ -328,7 +328,7 @@ class TestVoters:
             old = cluster.settle()
             removed, third = cluster.others(old)
             cluster.network.cut_off(old.node_id, third.node_id)
-            old.raft.propose_voters(tuple(sorted((old.node_id, third.node_id))))
+            old.raft.as_leader.propose_voters(tuple(sorted((old.node_id, third.node_id))))
             cluster.run_for(0.2)
             old.kill()
             new = cluster.wait_for_leader(removed.node_id, third.node_id, timeout_s=2.0)
@@ -391,7 +391,7 @@ class TestTwoLeadersInTurn:
         fourth, *others = cluster.others(first, fifth, sixth)
         part = {first.node_id, fifth.node_id}
         cluster.network.message_filter = lambda sender, receiver, _: (sender in part) == (receiver in part)
-        first.raft.propose_voters(ids("12345"))
+        first.raft.as_leader.propose_voters(ids("12345"))
 
         def passes(sender: str, receiver: str, message: Message) -> bool:
             """The fourth votes, but does not stand, and gets nothing."""
@@ -404,8 +404,8 @@ class TestTwoLeadersInTurn:
         cluster.network.message_filter = passes
         cluster.wait(lambda: any(node.leads for node in others))
         second = next(node for node in others if node.leads)
-        if second.raft.may_propose_voters:
-            second.raft.propose_voters(ids("12346"))
+        if second.raft.as_leader.may_propose_voters:
+            second.raft.as_leader.propose_voters(ids("12346"))
         cluster.run_for(0.2)
         part.add(fourth.node_id)
         cluster.network.message_filter = lambda sender, receiver, _: (sender in part) == (receiver in part)
@@ -424,10 +424,10 @@ class TestTwoLeadersInTurn:
     @pytest.mark.parametrize("seed", range(3))
     @pytest.mark.interpreted
     def test_otherwise_committed_entries_are_lost(self, seed, monkeypatch):
-        def has_committed_the_list(node: RaftNode) -> bool:
-            return node.leads and node.commit_index >= node._journal.newest_list.index
+        def has_committed_the_list(node: LeaderSide) -> bool:
+            return node._leads and node._core.durable_commit_index >= node._journal.newest_list.index
 
-        monkeypatch.setattr(RaftNode, "may_propose_voters", property(has_committed_the_list))
+        monkeypatch.setattr(LeaderSide, "may_propose_voters", property(has_committed_the_list))
         monkeypatch.setattr(Invariants, "_voters_changed", lambda *_: None)
         with (
             make_cluster(seed, member_count=4) as cluster,

@@ -41,7 +41,7 @@ def assert_goes_on(cluster):
 
 
 def hand_over_to(cluster, node):
-    while not node.raft.ready_to_propose:
+    while not node.raft.as_leader.ready_to_propose:
         leader = cluster.settle()
         leader.run(leader.hand_over)
         cluster.run_for(1.0)

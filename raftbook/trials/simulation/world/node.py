@@ -87,7 +87,7 @@ class SimulatedNode(Machine):
         if cluster.settings.has_feeds:
             self.feed = Feed(self.state.exchange, self.state.index, events_kept=FEED_EVENTS)
         self.raft, self.intake = self.member.raft, self.member.intake
-        self.raft.observers = cluster.nodes.keys()
+        self.raft.electorate.observers = cluster.nodes.keys()
         self._writers = SimulatedWriters(self, self.checks, self.member, self._folder, cluster.settings, self._random)
         self._is_open = True
         self.checks.node_started(self)
@@ -247,7 +247,7 @@ class SimulatedNode(Machine):
 
     def propose(self, entry: bytes) -> int:
         """Straight into the log, past intake and sequencer."""
-        index = self.raft.propose(entry)
+        index = self.raft.as_leader.propose(entry)
         self.schedule_step()
         return index
 

@@ -1,0 +1,54 @@
+"""Gives committed entries to the replicated state, a slice of time at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal
+from raftbook.cluster.replication.membership import decode_voters
+from raftbook.cluster.replication.network.binding import decode_cluster_id
+from raftbook.cluster.replication.ordered_log import RaftSettings, StateReplica
+from raftbook.cluster.replication.raft_core import RaftCore
+
+_LONG_ENTRY_FACTOR: Final = 3
+"""After a long entry, a member excuses silent peers for the time that the entry took, multiplied by this factor."""
+_MOST_PATIENCE_S: Final = 60.0
+
+
+class Applier:
+    def __init__(
+        self,
+        core: RaftCore,
+        journal: Journal,
+        replica: StateReplica,
+        clock: Callable[[], float],
+        settings: RaftSettings,
+    ) -> None:
+        self._core = core
+        self._journal = journal
+        self._replica = replica
+        self._clock = clock
+        self._settings = settings
+        self._long_work_at = float("-inf")
+
+    def note_long_work(self) -> None:
+        """The entry at work is long at all members, and not only at this one."""
+        self._long_work_at = self._clock()
+
+    def apply_up_to(self, limit: int) -> float:
+        """Stops after `apply_slice_s`. Returns for how many seconds peers may be silent, since they apply the same."""
+        core, began_at = self._core, self._clock()
+        while core.applied_index < limit:
+            index = core.applied_index + 1
+            command = self._journal.command_at(index)
+            if command[:1] == REGULAR_COMMAND:
+                self._replica.apply(index, command[1:])
+            else:
+                self._replica.advance(index, decode_voters(command), decode_cluster_id(command))
+            core.applied_index = index
+            took_s = self._clock() - began_at
+            if took_s >= self._settings.apply_slice_s:
+                was_long = self._long_work_at >= began_at and took_s >= self._settings.election_timeout_min_s / 2
+                return min(_LONG_ENTRY_FACTOR * took_s, _MOST_PATIENCE_S) if was_long else 0.0
+        return 0.0

@@ -1,0 +1,238 @@
+"""A member as a follower: it takes a leader's entries and snapshots, as far as guard.py lets them through."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from raftbook.cluster.replication.electorate import Electorate
+from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_conflict
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.membership import decode_voters
+from raftbook.cluster.replication.network.binding import decode_cluster_id
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    PeerTransport,
+    SnapshotChunk,
+    SnapshotReply,
+    TermNotice,
+)
+from raftbook.cluster.replication.ordered_log import StateReplica
+from raftbook.cluster.replication.outbox import Outbox
+from raftbook.cluster.replication.raft_core import LEADER, RaftCore
+from raftbook.cluster.replication.snapshot_transfer import Installation, SnapshotCollector
+from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
+from raftbook.cluster.replication.voter_side import VoterSide
+from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
+
+
+class FollowerSide:
+    """It owns the comparisons of this log with those of leaders, and the snapshot that is coming in.
+
+    Whoever drives the member prepares an `installation` where there is one, elsewhere, and calls `install`.
+    """
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        core: RaftCore,
+        journal: Journal,
+        snapshots: SnapshotStore,
+        replica: StateReplica,
+        electorate: Electorate,
+        voter_side: VoterSide,
+        transport: PeerTransport,
+        outbox: Outbox,
+    ) -> None:
+        self._node_id = node_id
+        self._core = core
+        self._journal = journal
+        self._snapshots = snapshots
+        self._replica = replica
+        self._electorate = electorate
+        self._voter_side = voter_side
+        self._transport = transport
+        self._outbox = outbox
+        self._comparisons: dict[str, Comparison] = {}
+        self.agreed_indexes: Mapping[str, int] = {}
+        """By peer: up to where its state had the same digest as this one. So far, the logs need not be compared."""
+        self._collector = SnapshotCollector(snapshots)
+        self._collected: tuple[SnapshotInfo, Comparison] | None = None
+        """A snapshot that has come from the leader, until it is installed or has failed."""
+        self.installation: Installation | None = None
+        """A snapshot that has come from the leader and is to be prepared (see Installation)."""
+        self.lacks_room_bytes = 0
+        """How large a snapshot from the leader was, for which the disk had no room."""
+
+    def connected(self, peer: str) -> None:
+        """On a new connection, the logs are compared anew."""
+        self._comparisons.pop(peer, None)
+
+    def elected(self) -> None:
+        """A leader needs no snapshot from a peer."""
+        self._collector.abort()
+
+    # Entries.
+
+    def on_append(self, peer: str, append: AppendEntries) -> None:
+        for _term, command in append.entries:
+            # Whatever is wrong with an entry must show before anything of the append is in the log.
+            decode_voters(command)
+            decode_cluster_id(command)
+        comparison = self._comparison_with(peer, append.term)
+        if comparison is None:
+            return
+        self._voter_side.saw_append(peer, append.term, append.previous_index + len(append.entries))
+        previous = (append.previous_index, append.previous_term)
+        review = comparison.review_append(previous, append.commit_index, append.entries)
+        if isinstance(review, Conflict):
+            raise self._conflict(peer, review)
+        if isinstance(review, Mismatch):
+            index, next_index = append.previous_index, review.next_index
+        else:
+            index, next_index = review.verified_index, review.verified_index + 1
+        success = isinstance(review, Verified)
+        if self._is_unproven(comparison):
+            self._transport.send(peer, AppendReply(append.term, index, next_index, success=success, is_voter=False))
+            return
+        self._follow(peer, append.term)
+        if isinstance(review, Verified):
+            self._core.append(peer, append.term, review.previous, review.commit_index, review.entries)
+            self._journal.committed(self._core.commit_index)
+            self._electorate.follow_list()
+        self._answer_append(peer, index, next_index, success=success)
+
+    def on_commit_notice(self, peer: str, notice: CommitNotice) -> None:
+        comparison = self._comparison_with(peer, notice.term)
+        if comparison is not None and notice.term == self._core.term and not self._is_unproven(comparison):
+            self._follow(peer, notice.term)
+            self._core.commit(min(notice.commit_index, comparison.index))
+
+    def _answer_append(self, peer: str, index: int, next_index: int, *, success: bool) -> None:
+        """`index` is the last that agrees with the leader's log or, without success, the one that does not."""
+        is_voter = self._voter_side.is_trusted
+        self._outbox.send(peer, AppendReply(self._core.term, index, next_index, success=success, is_voter=is_voter))
+
+    def _comparison_with(self, peer: str, term: int) -> Comparison | None:
+        """`peer` says that it leads `term`. None if that term is over."""
+        if term < self._core.term:
+            self._transport.send(peer, TermNotice(self._core.term))
+            return None
+        if self._core.role == LEADER and term == self._core.term:
+            raise self._conflict(peer, Conflict(self._core.noop_index or 0))
+        comparison = self._comparisons.get(peer)
+        if comparison is None or comparison.term != term:
+            comparison = self._comparisons[peer] = Comparison(self._journal, peer, term)
+        comparison.index = max(comparison.index, self.agreed_indexes.get(peer, 0))
+        return comparison
+
+    def _is_unproven(self, comparison: Comparison) -> bool:
+        """A leader without a vote by this log was removed, or has got its vote later.
+
+        It is followed only when it has shown all that is committed here, and so its own removal if there is one.
+        """
+        return comparison.index < self._journal.commit_index and comparison.leader not in self._electorate.voters
+
+    def _conflict(self, peer: str, conflict: Conflict) -> Exception:
+        """A leader that has no vote by this log only loses its connection, if the log can be trusted.
+
+        Otherwise this member stops.
+        """
+        what = f"{peer} leads with a log that differs from that of {self._node_id} at entry {conflict.log_index}"
+        if peer in self._electorate.voters or not self._voter_side.is_trusted:
+            return log_conflict(what)
+        return ProtocolError(f"{what}, and the log of {self._node_id} gives it no vote; stop {peer}")
+
+    def _follow(self, peer: str, term: int) -> None:
+        if peer != self._core.leader:
+            # It may hold the entries for which another leader had to send a snapshot.
+            self.lacks_room_bytes = 0
+        self._voter_side.leader_heard()
+        self._core.follow(peer, term)
+
+    # Snapshots.
+
+    def on_snapshot_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
+        comparison = self._comparison_with(peer, chunk.term)
+        if comparison is None:
+            return
+        is_held = comparison.review_snapshot(chunk.index, chunk.snapshot_term)
+        if isinstance(is_held, Conflict):
+            raise self._conflict(peer, is_held)
+        is_only_voter = self._voter_side.is_voter and self._electorate.voters == (self._node_id,)
+        if is_only_voter and chunk.index > self._journal.last_index:
+            # Nothing was ever committed without the only voter, so it can lack nothing of its own cluster's log.
+            raise self._conflict(peer, Conflict(chunk.index))
+        self._follow(peer, chunk.term)
+        if is_held:
+            # The log has all that the snapshot covers, and maybe acknowledged entries after it: keep them.
+            self._core.commit(chunk.index)
+            self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
+            return
+        if self._collected is not None:
+            whole, _ = self._collected
+            if (chunk.index, chunk.snapshot_term, chunk.digest) == (whole.index, whole.term, whole.digest):
+                self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, whole.size_bytes))
+            # Another one has to wait, and its leader sends it again after a while.
+            return
+        try:
+            received_bytes, info = self._collector.add(chunk)
+        except SnapshotError as error:
+            message = f"{peer} sent a snapshot that differs from its announcement: {error}"
+            raise ProtocolError(message) from error
+        except StorageFullError:
+            # The leader is not answered; it begins anew after a while, or when this member has said that it has room.
+            self._collector.abort()
+            self.lacks_room_bytes = chunk.size_bytes
+            return
+        self.lacks_room_bytes = 0
+        self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, received_bytes))
+        if info is not None:
+            self._collected = (info, comparison)
+            self.begin_installation()
+
+    def begin_installation(self) -> None:
+        """A snapshot is compared with the state, so that must have all that is known to be committed."""
+        if self._collected is None or self.installation is not None:
+            return
+        info, comparison = self._collected
+        if comparison is not self._comparisons.get(comparison.leader) or comparison.term != self._core.term:
+            # On another connection, this member may get entries after it. Otherwise it is sent again.
+            self._collected = None
+            self._snapshots.drop_incoming()
+        elif self._core.applied_index == self._core.commit_index:
+            self.installation = Installation(info, self._snapshots, self._replica)
+
+    def install(self, installation: Installation) -> None:
+        """It has been prepared: its state is this member's, unless that has come as far."""
+        assert installation is self.installation
+        self.installation = self._collected = None
+        info = installation.info
+        self._snapshots.accept(info.index, info.term)
+        if self._core.applied_index < info.index:
+            if self._journal.term_at(info.index) == info.term:
+                self._journal.compact(info.index)  # The entries after it may have been acknowledged.
+            else:
+                self._journal.reset(info.index, info.term, installation.state.voters)
+            self._electorate.follow_list()
+            self._replica.restore(info.index, installation.state)
+            self._core.applied_index = info.index
+            self._core.commit(info.index)
+        for comparison in self._comparisons.values():
+            # What a snapshot covers is committed. The leader may be another one by now, and may not have spoken lately.
+            comparison.index = max(comparison.index, info.index)
+            if comparison.term == self._core.term:
+                self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
+
+    def installation_failed(self, installation: Installation, *, lacks_room: bool) -> None:
+        """It could not be prepared: the leader has to send one from the beginning."""
+        assert installation is self.installation
+        self.installation = self._collected = None
+        self._snapshots.drop_incoming()
+        info = installation.info
+        if lacks_room:
+            self.lacks_room_bytes = info.size_bytes
+        if self._core.leader is not None:
+            self._transport.send(self._core.leader, SnapshotReply(self._core.term, info.index, 0))

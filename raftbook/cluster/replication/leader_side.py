@@ -1,0 +1,327 @@
+"""A member as the leader: it appends entries, sends them, tells what is committed, and hands leadership over."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from raftbook.cluster.replication.commit_notices import CommitNotices
+from raftbook.cluster.replication.elections import HandOver, choose_successor
+from raftbook.cluster.replication.electorate import Electorate
+from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal
+from raftbook.cluster.replication.membership import Follower, Voters, encode_voters
+from raftbook.cluster.replication.network.binding import encode_cluster_id
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    PeerTransport,
+    SnapshotReply,
+    TimeoutNow,
+)
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.raft_core import LEADER, RaftCore
+from raftbook.cluster.replication.replicator import Replicator
+from raftbook.cluster.replication.snapshot_transfer import SnapshotSender
+from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
+from raftbook.cluster.replication.sync_watch import SyncWatch
+from raftbook.cluster.replication.voter_side import VoterSide
+
+_OUTVOTED: Final = "another node stood for election in a later term"
+_NEVER: Final = float("inf")
+
+
+class LeaderSide:
+    """It owns what is known of each follower, the snapshots that go out, the commit notices, and a hand-over."""
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        core: RaftCore,
+        journal: Journal,
+        snapshots: SnapshotStore,
+        disk: SyncWatch,
+        electorate: Electorate,
+        voter_side: VoterSide,
+        transport: PeerTransport,
+        clock: Callable[[], float],
+        settings: RaftSettings,
+    ) -> None:
+        self._node_id = node_id
+        self._core = core
+        self._journal = journal
+        self._disk = disk
+        self._electorate = electorate
+        self._voter_side = voter_side
+        self._transport = transport
+        self._clock = clock
+        self._settings = settings
+        self._notices = CommitNotices(settings.notice_wait_s)
+        self._hand_over: HandOver | None = None
+        self.resignation = ""
+        """Why this member leads no longer, in words; it means nothing before it has led."""
+        self._sender = SnapshotSender(snapshots, transport.send)
+        self._replicator = Replicator(journal, self._send_append, settings)
+
+    @property
+    def _leads(self) -> bool:
+        return self._core.role == LEADER
+
+    @property
+    def due_at(self) -> float:
+        """When a leader has something to send, or has to step down, if nothing else happens before."""
+        return min(self._core.leader_due_at, self._notices.due_at)
+
+    # The beginning and the end of a term.
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether `begin` was called in this term."""
+        return self._replicator.term == self._core.term
+
+    def begin(self) -> None:
+        """Call this after an election. The new leader knows nothing of its followers yet."""
+        noop_index = self._core.noop_index
+        assert noop_index is not None
+        self._sender.forget_all()
+        self._replicator.voters = self._electorate.voters
+        self._replicator.lead(self._core.term, self._electorate.connected_followers, noop_index)
+        self._notices = CommitNotices(self._settings.notice_wait_s)
+        self.resignation = _OUTVOTED
+
+    def resign(self, why: str) -> None:
+        self.resignation = why
+        self._core.step_down()
+
+    def before_tick(self) -> None:
+        """Of a leader, before the core looks whether a majority still answers."""
+        if self._voter_side.is_patient:
+            self._core.excuse_silence()
+        if len(self._electorate.voters) > 1 and self._disk.stalls:
+            # Its followers would wait for its disk for ever: a commit needs the leader's own.
+            self.resign(f"its disk has not written anything for {self._settings.fallback_timeout_s:g} s")
+            self._voter_side.postpone_election()
+
+    def after_tick(self, *, has_led: bool) -> None:
+        """`has_led` says whether this member led before the core's tick."""
+        if not self._leads:
+            if has_led:
+                self.resignation = f"it had no answer from a majority for {self._settings.fallback_timeout_s:g} s"
+        elif self._notices.due_at < _NEVER:
+            self._send_notices()
+        if self._hand_over is not None:
+            self._mind_hand_over()
+
+    # Proposing.
+
+    @property
+    def ready_to_propose(self) -> bool:
+        """It leads, means to stay, and has applied its term's no-op, so all that any earlier leader committed."""
+        noop_index = self._core.noop_index
+        has_applied = noop_index is not None and self._core.applied_index >= noop_index
+        return self._leads and has_applied and not self.is_handing_over
+
+    def propose(self, entry: bytes, entered_at: Sequence[str] = ()) -> int:
+        """Append `entry` to the log of the leader that this node is; returns its index.
+
+        `entered_at` are the nodes whose clients wait for it.
+        """
+        self._notices.proposed(self._journal.last_index + 1, entered_at, self._clock())
+        return self._propose(REGULAR_COMMAND + entry)
+
+    def propose_cluster_id(self, cluster_id: str) -> int:
+        """As `propose`, of the entry with the id (binding.py)."""
+        return self._propose(encode_cluster_id(cluster_id))
+
+    def _propose(self, command: bytes) -> int:
+        assert self.ready_to_propose
+        index = self._core.add(command)
+        self.replicate()
+        return index
+
+    @property
+    def may_propose_voters(self) -> bool:
+        """It leads, and has committed an entry of its term and the newest list of voters."""
+        return self.ready_to_propose and self._core.durable_commit_index >= self._journal.newest_list.index
+
+    def propose_voters(self, voters: Voters) -> int:
+        """Append a list of voters, which counts at once; returns its index. It may add or remove one node."""
+        assert self.may_propose_voters
+        assert len({*voters} ^ {*self._electorate.voters}) <= 1, (
+            f"{voters} differs from {self._electorate.voters} by more than one node"
+        )
+        assert self._node_id in voters, "a leader does not remove itself"
+        index = self._core.add(encode_voters(voters))
+        self._electorate.follow_list()
+        self._replicator.voters = self._electorate.voters
+        self.replicate()
+        return index
+
+    # Sending.
+
+    def replicate(self) -> None:
+        """Sends each follower what it lacks, or a heartbeat."""
+        self._core.heartbeat_sent()
+        for peer in self._electorate.connected_followers:
+            self._replicate_to(peer)
+
+    def committed(self, index: int) -> None:
+        """Tells the others before this member applies the entries, so that all apply them at the same time."""
+        if self._notices.commit_index < index:
+            self._notices.committed(index, self._clock())
+            self._send_notices()
+            for peer in self._electorate.connected_followers:
+                if peer not in self._electorate.voters:
+                    self._replicate_to(peer)
+            self._transport.flush()
+
+    def show_leadership(self) -> None:
+        """Says that this member still leads, without a look at the log."""
+        self._transport.send_many(
+            self._electorate.connected_voters, CommitNotice(self._core.term, self._core.durable_commit_index)
+        )
+
+    def _send_append(self, peer: str, append: AppendEntries) -> bool:
+        self._notices.told(peer, append.commit_index)
+        return self._transport.send(peer, append)
+
+    def _send_notices(self) -> None:
+        peers = self._notices.take_due(self._electorate.connected_voters, self._clock())
+        if peers:
+            self._transport.send_many(peers, CommitNotice(self._core.term, self._notices.commit_index))
+
+    def _replicate_to(self, peer: str) -> None:
+        self._replicator.replicate(peer, self._core.durable_commit_index, self._clock())
+        if self._replicator.progress(peer).needs_snapshot and peer not in self._replicator.paused:
+            self._sender.offer(peer, self._core.term, self._clock())
+
+    # What it knows of its followers.
+
+    def on_append_reply(self, peer: str, reply: AppendReply) -> None:
+        self._voter_side.adopt_term(reply.term)
+        if not self._leads or reply.term != self._core.term:
+            return
+        if reply.is_voter:
+            # Nothing can be committed with the help of learners alone, so their answers keep no leader in office.
+            self._core.heard_from(peer)
+        send_more = self._replicator.answered(peer, reply)
+        self._core.set_match_index(peer, self._replicator.countable_match(peer))
+        if not self._replicator.progress(peer).needs_snapshot:
+            self._sender.forget(peer)
+        elif reply.success:
+            self._sender.acknowledged(peer, reply.match_index)
+        if send_more:
+            self._replicate_to(peer)
+
+    def on_snapshot_reply(self, peer: str, reply: SnapshotReply) -> None:
+        if self._leads and reply.term == self._core.term:
+            if self._replicator.progress(peer).is_voter:
+                self._core.heard_from(peer)
+            self._sender.answered(peer, reply, self._core.term, self._clock())
+
+    def synced(self) -> None:
+        """An acknowledgement counts only as far as this member's own disk has come."""
+        for peer in self._electorate.connected_voters:
+            self._core.set_match_index(peer, self._replicator.countable_match(peer))
+
+    def connected(self, peer: str) -> None:
+        self._replicator.connected(peer)
+        self._core.set_match_index(peer, 0)
+        self._sender.forget(peer)
+
+    def disconnected(self, peer: str) -> None:
+        self._sender.forget(peer)
+
+    def pause(self, peer: str) -> None:
+        """`peer` has no room for more: whenever this member leads, it sends it heartbeats alone."""
+        if peer not in self._replicator.paused:
+            self._replicator.paused.add(peer)
+            self._sender.forget(peer)
+
+    def resume(self, peer: str) -> None:
+        """`peer` has room again."""
+        self._replicator.paused.discard(peer)
+
+    def followers(self) -> dict[str, Follower]:
+        """What this leader knows of those that it feeds. O(nodes)."""
+        answered_since = self._clock() - self._settings.election_timeout_min_s
+        found = {}
+        for peer in self._electorate.connected_followers:
+            progress = self._replicator.progress(peer)
+            found[peer] = Follower(
+                answers=self._core.answered_at(peer) >= answered_since,
+                is_trusted=progress.is_voter,
+                missing_entries=self._journal.last_index - progress.match_index,
+                has_room=peer not in self._replicator.paused,
+            )
+        return found
+
+    def needed_index(self) -> int:
+        """The connected followers still need the entries after this one, as far as is known."""
+        needed_index = self._journal.last_index
+        if self._leads and self.has_begun:
+            for peer in self._electorate.connected_followers:
+                if peer not in self._replicator.paused:
+                    held_index = max(self._replicator.progress(peer).match_index, self._sender.index_sent_to(peer))
+                    needed_index = min(needed_index, max(held_index, self._journal.base_index))
+        return needed_index
+
+    # Handing over.
+
+    @property
+    def is_handing_over(self) -> bool:
+        """From `hand_over` until it knows another leader or, for want of one, has given the attempt up."""
+        return self._hand_over is not None
+
+    @property
+    def successor(self) -> str | None:
+        """The member to which leadership is being handed over."""
+        return None if self._hand_over is None else self._hand_over.successor
+
+    @property
+    def hand_over_ends_at(self) -> float:
+        """When the attempt is given up. Infinity without one."""
+        return _NEVER if self._hand_over is None else self._hand_over.deadline
+
+    def hand_over(self, among: Sequence[str] | None = None) -> bool:
+        """Begin to give leadership away, to the follower that can take it soonest (see HandOver).
+
+        `among`, where given, are the only ones that are wanted.
+
+        From now on nothing can be proposed here, until another member leads or, after `election_timeout_max_s` at
+        most, the attempt is given up; `is_handing_over` tells, and then it may be tried again.
+
+        Returns True if an attempt is under way, False if this member does not lead or nobody could take over.
+        """
+        self._mind_hand_over()
+        if not self._leads:
+            return False
+        if self._hand_over is None:
+            answered_since = self._clock() - self._settings.election_timeout_min_s
+            wanted = [peer for peer in self._electorate.connected_voters if among is None or peer in among]
+            quiet = [peer for peer in wanted if self._core.answered_at(peer) < answered_since]
+            successor = choose_successor({peer: self._replicator.progress(peer) for peer in wanted}, quiet)
+            if successor is None:
+                return False
+            deadline = self._clock() + self._settings.election_timeout_max_s
+            self._hand_over = HandOver(successor, self._core.term, deadline)
+            self._mind_hand_over()
+        return True
+
+    def _mind_hand_over(self) -> None:
+        """Ask the successor to stand as soon as it holds the whole log, and end an attempt that is over."""
+        attempt = self._hand_over
+        if attempt is None:
+            return
+        connected = self._transport.connected
+        if attempt.is_over(self._node_id, self._core.term, self._core.leader, connected, self._clock()):
+            self._hand_over = None
+            if self._leads:
+                self.resignation = _OUTVOTED
+        elif self._leads and not attempt.has_asked and self._holds_whole_log(attempt.successor):
+            attempt.has_asked = self._transport.send(attempt.successor, TimeoutNow(attempt.term))
+            self.resignation = f"it handed leadership over to {attempt.successor}"
+
+    def _holds_whole_log(self, peer: str) -> bool:
+        return self._replicator.progress(peer).match_index == self._journal.last_index

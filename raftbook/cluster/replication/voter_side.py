@@ -1,0 +1,244 @@
+"""A member as a voter and a candidate: when it stands for election, and to whom it gives its vote.
+
+elections.py explains the rules: pre-votes, leader stickiness, and the standing of a member with an empty disk.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+from raftbook.cluster.replication.elections import Ballot, Standing
+from raftbook.cluster.replication.electorate import Electorate
+from raftbook.cluster.replication.guard import log_is_current
+from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.membership import is_majority
+from raftbook.cluster.replication.network.messages import (
+    PeerTransport,
+    TermNotice,
+    TimeoutNow,
+    VoteReply,
+    VoteRequest,
+)
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.outbox import Outbox
+from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, RaftCore
+from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
+from raftbook.cluster.replication.sync_watch import SyncWatch
+
+
+class VoterSide:
+    """It owns the election timer, the ballots and the member's standing."""
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        standing: Standing,
+        core: RaftCore,
+        journal: Journal,
+        wal: WriteAheadLog,
+        disk: SyncWatch,
+        electorate: Electorate,
+        transport: PeerTransport,
+        outbox: Outbox,
+        clock: Callable[[], float],
+        random_source: random.Random,
+        settings: RaftSettings,
+    ) -> None:
+        self._node_id = node_id
+        self._standing = standing
+        self._core = core
+        self._journal = journal
+        self._wal = wal
+        self._disk = disk
+        self._electorate = electorate
+        self._transport = transport
+        self._outbox = outbox
+        self._clock = clock
+        self._random = random_source
+        self._settings = settings
+        self._pre_ballot = Ballot()
+        self._ballot = Ballot()
+        self._patient_until = self._leader_heard_at = float("-inf")
+        self._handed_over_term = 0
+        """The last term for which this member stood at its leader's wish."""
+        self.is_old_copy = False
+        """A peer has shown that this process began with less than the node once had."""
+        self.election_at = 0.0
+        """When this member asks for pre-votes, unless it hears from a leader before."""
+        self._plan_first_election()
+
+    # Its standing.
+
+    @property
+    def is_trusted(self) -> bool:
+        """Its disk holds all that it ever promised, so it may vote if it is asked."""
+        return self._standing.is_voter
+
+    @property
+    def is_voter(self) -> bool:
+        """Its vote and its acknowledgements count."""
+        return self._standing.is_voter and self._node_id in self._electorate.voters
+
+    def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
+        self._standing.greeted(peer, peer_is_fresh=peer_is_fresh)
+
+    def saw_append(self, leader: str, term: int, last_index: int) -> None:
+        self._standing.leader_heard(leader, term, last_index)
+
+    def review_standing(self) -> None:
+        """A member that is not trusted yet becomes so when it has caught up, or founds the cluster."""
+        commit_index = self._core.durable_commit_index
+        commit_term = self._journal.term_at(commit_index)
+        caught_up_with = self._standing.caught_up_with(commit_index, commit_term, self._core.term)
+        if caught_up_with is not None or self._standing.founds_cluster(self._clock()):
+            self._standing.become_voter()
+            self._wal.record_voter(voter=True)
+            if caught_up_with is not None and self._journal.voted_for is None:
+                self._core.vote_for(caught_up_with)
+            self._plan_first_election()
+
+    def distrust_old_copy(self) -> None:
+        """The member runs from an old copy of its folder, so it has forgotten votes and acknowledgements."""
+        self.is_old_copy = True
+        self._standing.is_voter = False
+        self._wal.record_voter(voter=False)
+        self._pre_ballot.close()
+
+    # The election timer.
+
+    def tick(self) -> None:
+        """Of a member that does not lead."""
+        if self._clock() >= self.election_at:
+            self.postpone_election()
+            self._core.forget_leader()
+            self._ask_for_pre_votes()
+
+    def _plan_first_election(self) -> None:
+        """The only voter stands for election at once, since no other node can lead."""
+        if self._electorate.voters == (self._node_id,):
+            self.election_at = self._clock()
+        else:
+            self.postpone_election()
+
+    def postpone_election(self) -> None:
+        timeout_s = self._random.uniform(self._settings.election_timeout_min_s, self._settings.election_timeout_max_s)
+        self.election_at = max(self._clock(), self._patient_until) + timeout_s
+
+    def adopt_term(self, term: int) -> None:
+        if term > self._core.term:
+            self._core.adopt_term(term)
+            self.postpone_election()
+
+    def leader_heard(self) -> None:
+        self._leader_heard_at = self._clock()
+        self._pre_ballot.close()
+        self.postpone_election()
+
+    def leader_lost(self) -> None:
+        """A connection that breaks is a better witness of a dead leader than a missing heartbeat.
+
+        If it was only the connection, the others still hear the leader, and will not grant the pre-vote.
+        """
+        self._leader_heard_at = float("-inf")
+        self._standing.leader_lost()
+        soon = self._clock() + self._random.uniform(0.0, self._settings.election_timeout_min_s / 2)
+        self.election_at = min(self.election_at, soon)
+
+    def stood_still(self, duration_s: float) -> None:
+        """The driver could read no message for so long. That is no sign that the leader was silent."""
+        self.election_at += duration_s
+        self._leader_heard_at += duration_s
+
+    def be_patient(self, duration_s: float) -> None:
+        """For so long, the silence of peers is no failure, even after a message."""
+        self._patient_until = self._clock() + duration_s
+        self.stood_still(duration_s)
+
+    @property
+    def is_patient(self) -> bool:
+        return self._clock() < self._patient_until
+
+    # As a candidate.
+
+    def _ask_for_pre_votes(self) -> None:
+        if not self.is_voter or self._disk.stalls:
+            return
+        self._pre_ballot.open(self._core.term + 1, self._node_id, self._electorate.voters)
+        last = (self._journal.last_index, self._journal.last_term)
+        request = VoteRequest(self._core.term + 1, *last, pre_vote=True, handed_over=False)
+        self._transport.send_many(self._electorate.connected_voters, request)
+        self._campaign_if_wanted()
+
+    def _campaign_if_wanted(self) -> None:
+        # The term may have moved on while the answers came, by a vote, or by an election won with late votes.
+        if self._pre_ballot.is_won and self._pre_ballot.term == self._core.term + 1 and self._core.role != LEADER:
+            self._campaign()
+
+    def _campaign(self) -> None:
+        self._pre_ballot.close()
+        self._ballot.open(self._core.term + 1, self._node_id, self._electorate.voters)
+        self._core.campaign()
+
+    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+        handed_over = term == self._handed_over_term
+        self._outbox.send(peer, VoteRequest(term, last_index, last_term, pre_vote=False, handed_over=handed_over))
+
+    def on_vote_reply(self, peer: str, reply: VoteReply) -> None:
+        if not reply.granted:
+            self.adopt_term(reply.term)
+        elif reply.pre_vote:
+            if self._pre_ballot.count(peer, reply.term):
+                self._campaign_if_wanted()
+        elif reply.term == self._core.term and self._core.role == CANDIDATE and self._ballot.count(peer, reply.term):
+            self._core.vote_received(peer, reply.term)
+
+    def on_timeout_now(self, peer: str, wish: TimeoutNow) -> None:
+        """Stand for election at once, without pre-votes, which nobody who hears the leader would give."""
+        if wish.term < self._core.term:
+            self._transport.send(peer, TermNotice(self._core.term))
+            return
+        follows = wish.term == self._core.term and peer == self._core.leader and self._core.role == FOLLOWER
+        if follows and self.is_voter and not self._disk.stalls:
+            self._handed_over_term = self._core.term + 1
+            self.postpone_election()
+            self._campaign()
+
+    def elected(self) -> None:
+        self._pre_ballot.close()
+        self._ballot.close()
+
+    # As a voter.
+
+    def on_term_notice(self, _peer: str, notice: TermNotice) -> None:
+        self.adopt_term(notice.term)
+
+    def on_vote_request(self, peer: str, request: VoteRequest) -> None:
+        if not self._standing.is_voter:
+            return
+        is_by_wish = request.handed_over and not request.pre_vote
+        if self._hears_a_leader() and not is_by_wish:
+            return
+        if request.pre_vote:
+            is_current = log_is_current(self._journal, request.last_index, request.last_term)
+            granted = is_current and request.term > self._core.term
+            term = request.term if granted else self._core.term
+            self._transport.send(peer, VoteReply(term, granted=granted, pre_vote=True))
+        elif request.term < self._core.term:
+            # Tells the term, so that a candidate with the better log is not held back by its older term for ever.
+            self._transport.send(peer, VoteReply(self._core.term, granted=False, pre_vote=False))
+        else:
+            self._core.vote_requested(peer, request.term, request.last_index, request.last_term)
+
+    def grant_vote(self, peer: str, term: int) -> None:
+        self.postpone_election()
+        self._outbox.send(peer, VoteReply(term, granted=True, pre_vote=False))
+
+    def _hears_a_leader(self) -> bool:
+        """Whether this member has a leader, or is one that a majority answers: no reason to elect another."""
+        since = self._clock() - self._settings.election_timeout_min_s
+        if self._core.role == LEADER:
+            answered = [peer for peer in self._electorate.connected_voters if self._core.answered_at(peer) >= since]
+            return is_majority(self._electorate.voters, (self._node_id, *answered))
+        return self._leader_heard_at >= since
