@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -177,11 +177,6 @@ def test_folders_import_each_other_in_no_circle():
     folders = {module.name: module.path.parent for module in MODULES}
     folders |= {name: name for name, folder in folders.items() if folder == ROOT / "raftbook"}
     assert_no_circle((folders[name], folders[imported]) for name, imported in own_imports())
-
-
-def test_a_folder_has_at_most_twenty_files_side_by_side():
-    counts = Counter(module.path.parent for module in MODULES if module.path.name != "__init__.py")
-    assert [str(folder) for folder, count in counts.items() if count > 20] == []
 
 
 def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():

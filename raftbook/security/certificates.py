@@ -1,7 +1,7 @@
 """X.509 certificates of a cluster: its own authority (CA), one certificate for each node, and some for clients.
 
 A node's certificate has the node's id, for its peers, and the hosts at which clients reach it, as alternative names
-(RFC 6125 §6.4). A client's certificate has no host and is not valid for servers, so a client can never answer in place
+(RFC 6125 .6.4). A client's certificate has no host and is not valid for servers, so a client can never answer in place
 of a node. Keys are ECDSA on P-256, which OpenSSL, browsers and curl support.
 """
 

@@ -143,12 +143,12 @@ async def alice(keyed_service):
 
 async def test_an_order_does_not_overtake_a_batch_of_its_key(alice, keyed_service):
     keyed_service.stall()
-    await keyed_service.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id)
+    await keyed_service.submissions.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id)
     await alice.say("order.place", **alice.signed(**ORDER, quantity="1"))
     await alice.done("ping")
     keyed_service.resume()
     assert (await alice.hear())["status"] == 200
-    await keyed_service.settle(timeout_s=1)
+    await keyed_service.submissions.settle(timeout_s=1)
     assert len(keyed_service.state.exchange.orders(account="alice")) == 1
 
 

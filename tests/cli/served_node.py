@@ -35,7 +35,7 @@ def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin
         config = replace(config, security=SecurityConfig(require_keys=admin is not None), account_limits=limits)
         service = MemoryNode(config, is_upgraded=is_upgraded)
         if admin is not None:
-            await service.submit([creation_of(admin, "*")], wait_s=1)
+            await service.submissions.submit([creation_of(admin, "*")], wait_s=1)
         async with serve(NodeApp(service), listener) as url:
             async with RaftbookClient(url, api_key=admin and format_key(admin)) as client:
                 await client.add_instrument(ACME)

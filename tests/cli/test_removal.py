@@ -7,23 +7,21 @@ import asyncio
 import pytest
 
 from cli.display.errors import ExitCode
+from raftbook.cluster.node.cluster_view import ClusterView
 from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 
-
-class Service(MemoryNode):
-    """The test decides when n2 has lost its vote."""
-
-    voters = ("n1", "n2")
-    next_vote = "n2 loses its vote when more of the voters answer"
+NEXT_VOTE = "n2 loses its vote when more of the voters answer"
 
 
 @pytest.fixture
-async def node(raftbook):
-    """n1 of two nodes. The API of n2 does not answer."""
+async def node(raftbook, monkeypatch):
+    """n1 of two nodes. The API of n2 does not answer, and the test decides when n2 has lost its vote."""
+    monkeypatch.setattr(ClusterView, "voters", ("n1", "n2"))
+    monkeypatch.setattr(ClusterView, "next_vote", NEXT_VOTE)
     listener = free_listener()
-    service = Service(make_config(url_of(listener).removeprefix("http://"), "127.0.0.1:9"))
+    service = MemoryNode(make_config(url_of(listener).removeprefix("http://"), "127.0.0.1:9"))
     async with serve(NodeApp(service), listener) as url:
 
         async def remove(*options):
@@ -33,19 +31,19 @@ async def node(raftbook):
         yield service, remove
 
 
-async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node):
-    service, remove = node
+async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node, monkeypatch):
+    _, remove = node
     waiting = await remove()
     assert (waiting.exit_code, waiting.stdout) == (ExitCode.OUTCOME_UNKNOWN, "")
-    assert service.next_vote in " ".join(waiting.stderr.split())
-    service.voters = ("n1",)
+    assert NEXT_VOTE in " ".join(waiting.stderr.split())
+    monkeypatch.setattr(ClusterView, "voters", ("n1",))
     removed = await remove()
     assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
 
 
-async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node):
+async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node, monkeypatch):
     service, remove = node
-    service.voters = ("n1",)
+    monkeypatch.setattr(ClusterView, "voters", ("n1",))
     service.history.store.cut(0)
     service.restore_from_itself()
     refused = await remove()

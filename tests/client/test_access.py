@@ -38,7 +38,7 @@ async def locked_node(*, tls=None, require_client_certificates=False):
     config = msgspec.structs.replace(make_config(f"{host}:{port}"), security=SecurityConfig(require_keys=True))
     service = MemoryNode(config)
     keys = [creation_of(READER, "*"), creation_of(ALICE, "alice")]
-    await service.submit([command_from_fields("add_instrument", ACME), *keys], wait_s=1)
+    await service.submissions.submit([command_from_fields("add_instrument", ACME), *keys], wait_s=1)
     server = server_of(service, tls=tls)
     serving = asyncio.create_task(server.serve(sockets=[listener]))
     try:

@@ -191,13 +191,13 @@ async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_fi
 async def test_both_copies_carry_the_same_time(client, nodes):
     await client.book("ACME")
     entered = []
-    take = nodes.service._take
+    take = nodes.service.submissions._take
 
     def noted(commands, encoded):
         entered.extend(commands)
         return take(commands, encoded)
 
-    nodes.service._take = noted
+    nodes.service.submissions._take = noted
     nodes.service.stall()
     before = nodes.service.log_time_now
     answering = asyncio.create_task(client.submit(new("a1")))
@@ -274,7 +274,7 @@ async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_d
 
 async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_copy(nodes, client, monkeypatch):
     asked = asyncio.Event()
-    submission = nodes.service.submission
+    submission = nodes.service.submissions.submission
 
     async def noted(*arguments, wait_s):
         if nodes.service.taken == 2:
@@ -284,7 +284,7 @@ async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_cop
     nodes.service.stall()
     waiting = asyncio.create_task(client.at(nodes.second).submit(new("a1"), wait_s=10))
     await nodes.service.has_taken(2)
-    monkeypatch.setattr(nodes.service, "submission", noted)
+    monkeypatch.setattr(nodes.service.submissions, "submission", noted)
     await asyncio.wait_for(asked.wait(), PATIENCE_S)
     nodes.service.resume()
 

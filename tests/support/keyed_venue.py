@@ -76,7 +76,7 @@ class Venue:
 
     async def submit(self, *commands) -> None:
         """What the log holds already."""
-        for report in await self.service.submit(commands, wait_s=1):
+        for report in await self.service.submissions.submit(commands, wait_s=1):
             assert report.execution.accepted
 
 

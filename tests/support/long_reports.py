@@ -18,7 +18,7 @@ ORDERS = 130
 
 def shorten_reports(service: MemoryNode, most_events: int = KEPT) -> None:
     for node in service.cluster_nodes.values():
-        node._publisher.most_events = most_events
+        node.submissions._publisher.most_events = most_events
 
 
 def sell_many(service: MemoryNode, prefix: str = "b") -> None:

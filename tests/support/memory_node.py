@@ -25,6 +25,7 @@ from raftbook.cluster.member.lone_writes import DISTRUST_S
 from raftbook.cluster.member.releases import BEFORE_LEVELS
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.node.submissions import Submissions
 from raftbook.cluster.replication.network.binding import successor_of
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, WallClock
 from raftbook.cluster.replication.syncobj import use_clock
@@ -133,6 +134,27 @@ class _Transport:
         pass
 
 
+class _Submissions(Submissions):
+    """The intake is full, or log time passes, as the test has told the node."""
+
+    def __init__(self, node: MemoryNode, *parts) -> None:
+        super().__init__(*parts)
+        self._node = node
+
+    def _take(self, commands, encoded, batch_of=None) -> int:
+        node, intake = self._node, self._member.intake
+        limits = intake._limits
+        if node.busy_answers > 0:
+            node.busy_answers -= 1
+            intake._limits = limits._replace(max_items=0)
+        try:
+            first_sequence = super()._take(commands, encoded, batch_of)
+        finally:
+            intake._limits = limits
+        node.cluster_nodes.passed_ns += node.entry_takes_ns
+        return first_sequence
+
+
 class MemoryNode(NodeService):
     """With `is_upgraded=False` the cluster has feature level 1, as one that an old release has founded."""
 
@@ -164,6 +186,7 @@ class MemoryNode(NodeService):
             wall_clock_ns=cluster.wall_clock_ns,
             log_worker=self._worker,
             new_history=DirectHistory,
+            new_submissions=partial(_Submissions, self),
         )
         use_clock(self.clock)
         settings = member_settings(config)
@@ -200,7 +223,7 @@ class MemoryNode(NodeService):
     def wait(self, duration_s: float) -> None:
         """The monotonic clock of this node moves on: for its elections and its rate limits."""
         self._now += duration_s
-        self._stalls.timer_came(self._now, self._now)  # The loop has not stood still.
+        self._timers.stalls.timer_came(self._now, self._now)  # The loop has not stood still.
         self._step()
         self.cluster_nodes.run()
 
@@ -267,19 +290,6 @@ class MemoryNode(NodeService):
         async with asyncio.timeout(60):
             while self.taken < count:  # noqa: ASYNC110 (no event tells it)
                 await asyncio.sleep(0.001)
-
-    def _take(self, commands, encoded, batch_of=None) -> int:
-        intake = self._member.intake
-        limits = intake._limits
-        if self.busy_answers > 0:
-            self.busy_answers -= 1
-            intake._limits = limits._replace(max_items=0)
-        try:
-            first_sequence = super()._take(commands, encoded, batch_of)
-        finally:
-            intake._limits = limits
-        self.cluster_nodes.passed_ns += self.entry_takes_ns
-        return first_sequence
 
     async def state_digest(self) -> tuple[int, str]:
         """Without a child process."""

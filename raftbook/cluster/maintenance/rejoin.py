@@ -49,7 +49,7 @@ class Rejoin:
     def watch(self, service: NodeService, now: float) -> bool:
         """As `observe`, of a running node."""
         status = service.status()
-        leaders = [peer for peer in service.cluster() if peer.id == status.leader]
+        leaders = [peer for peer in service.cluster.statuses() if peer.id == status.leader]
         return self.observe(status, leaders[0].commit_index if leaders else None, now)
 
     def observe(self, status: NodeStatus, leader_commit_index: int | None, now: float) -> bool:

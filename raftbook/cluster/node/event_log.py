@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
 from structlog import get_logger
 
+from raftbook.cluster.member.digest_comparison import Difference
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
@@ -51,6 +52,21 @@ class LeadershipLog:
 
 TOLERANCE_S: Final = 1.0
 """A clock that is further from the agreed one is wrong. With NTP they differ by milliseconds."""
+
+
+class DifferenceLog:
+    """Tells each difference between digests once. Somebody has to look, if it is not this node that halts."""
+
+    def __init__(self) -> None:
+        self._told: set[Difference] = set()
+
+    def review(self, differences: Iterable[Difference]) -> None:
+        for difference in differences:
+            if difference not in self._told:
+                self._told.add(difference)
+                _log.error(
+                    "a peer has a different state; the node that differs from most others stops", **difference._asdict()
+                )
 
 
 class ClockLog:

@@ -1,4 +1,4 @@
-"""A node put together: ordered log, intake, sequencer, replicated state, and what the desk asks of them.
+"""A node put together: its member, the parts around it (cluster/README.md), and the loop that drives them.
 
 One asyncio loop runs all of it, and `_step` is its heartbeat: whenever something arrived, was synced or is due, the
 Raft node ticks, the leader packs what waits into entries (any other node sends it on to the leader), and the log
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final
 
@@ -24,21 +24,17 @@ from structlog import get_logger
 from raftbook.basics.file_names import HISTORY_FOLDER
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.member_settings import member_settings
-from raftbook.cluster.config.shared_settings import DURABILITY
-from raftbook.cluster.member.digest_comparison import Difference
-from raftbook.cluster.member.member import REPORT_S, HeardReport, Member
-from raftbook.cluster.member.releases import check_level
+from raftbook.cluster.member.member import REPORT_S, Member
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.cluster_view import ClusterView
 from raftbook.cluster.node.event_log import (
     ClockLog,
+    DifferenceLog,
     LeadershipLog,
-    log_answered,
     log_executed,
-    log_refused,
     log_refused_configuration,
-    log_taken,
 )
 from raftbook.cluster.node.feed_keeper import FeedKeeper
 from raftbook.cluster.node.forked_child import computed_by_child
@@ -46,19 +42,18 @@ from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S, Freshness, late
 from raftbook.cluster.node.handover_keeper import HandoverKeeper
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.history_supply import HistorySupply
-from raftbook.cluster.node.known_nodes import KeptNodes, KnownNodes, founders_of, known_nodes
+from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.node.log_writer import LogWriter, Worker, WorkerThread
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
 from raftbook.cluster.node.peer_signatures import PeerSignatures
-from raftbook.cluster.node.publisher import Publisher
-from raftbook.cluster.node.pulse import Pulse, StallMeter, milliseconds
+from raftbook.cluster.node.pulse import Pulse, milliseconds
 from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
-from raftbook.cluster.node.status import NodeStatus, PeerStatus, peer_status
-from raftbook.cluster.replication.membership import is_majority
+from raftbook.cluster.node.status import NodeStatus
+from raftbook.cluster.node.submissions import Submissions
+from raftbook.cluster.node.timers import POLL_S, Timers
 from raftbook.cluster.replication.network.messages import (
     AppendReply,
-    Binding,
     ClusterNotice,
     HandoverNotice,
     Hello,
@@ -72,16 +67,11 @@ from raftbook.cluster.replication.network.messages import (
     SigningRequest,
     SnapshotChunk,
 )
-from raftbook.cluster.replication.network.settings import differences
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Batch
 from raftbook.errors import (
-    BusyError,
     LogConflictError,
-    NoQuorumError,
-    NotHeldError,
     NotReadyError,
-    RaftbookError,
     StateDivergedError,
     StorageError,
 )
@@ -90,25 +80,16 @@ from raftbook.records.feed import Feed
 from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.security.tls import NodeTls
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode, Command, SessionStep, Tick
-from raftbook.vocabulary.execution import EntryResult, Report
-from raftbook.vocabulary.readers.encoded_orders import Submission
-from raftbook.vocabulary.records import NodeRecord
+from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import TradingStatus
 
 _log = get_logger()
 
-POLL_S: Final = 0.01
-"""Between two looks of those who wait for what no event tells."""
-SHORTEST_SLEEP_S: Final = 0.001
-"""The event loop's timers have milliseconds, so one may come a moment before something is due."""
 REPORTS_A_MEASUREMENT: Final = 4
 """The disk is measured with every fourth report, besides whenever much was written."""
 REPORTS_UNTIL_ADDED: Final = 20
 """If a node has heard nothing of its cluster by its report of this number, after 5 s, it says what may help."""
 STATE_DIGEST_TIMEOUT_S: Final = 60.0
-ENCODED_AT_ONCE: Final = 500
-"""Of the commands of a large request: others have their turn after each 2 ms."""
 FIND_LEADER_S: Final = 2.0
 """For a node that has just started, until it takes orders that wait until there is one."""
 
@@ -117,7 +98,7 @@ FIND_LEADER_S: Final = 2.0
 class NodeService:
     """See the module's docstring. All methods belong to the node's loop."""
 
-    def __init__(  # noqa: PLR0915 (one line for each part)
+    def __init__(
         self,
         config: Config,
         node_id: str,
@@ -129,6 +110,7 @@ class NodeService:
         wall_clock_ns: Callable[[], int] = time.time_ns,
         log_worker: Worker | None = None,
         new_history: Callable[..., HistoryKeeper] = HistoryKeeper,
+        new_submissions: Callable[..., Submissions] = Submissions,
     ) -> None:
         """`clock` gives monotonic seconds. It is not the loop's, because that of uvloop has only milliseconds."""
         self.config = config
@@ -138,16 +120,13 @@ class NodeService:
         self.tls: NodeTls | None = None
         self.clock = clock
         self._new_history = new_history
+        self._new_submissions = new_submissions
         self._wall_clock_ns = wall_clock_ns
         self._random = random_source
         self._on_failure = on_failure
         self._folder = folder
-        limits = config.limits
-        # While the last command of a full request waits, each node's origin may have as many executed as that request.
-        most_at_once = limits.max_commands_per_request * len(config.nodes)
-        self._publisher = Publisher(max(limits.reports_kept, most_at_once))
         self._measurements = Measurements()
-        self._disk_watch = DiskWatch(folder.disk, limits.storage_reserve_bytes)
+        self._disk_watch = DiskWatch(folder.disk, config.limits.storage_reserve_bytes)
         self._writer = LogWriter(
             folder.wal,
             watch=self._disk_watch,
@@ -160,29 +139,19 @@ class NodeService:
             clock=clock,
         )
         self._digesting = asyncio.Lock()
-        self._stalls = StallMeter()
-        self._pulse = Pulse(self._on_beat, self._later)
         self._leadership_log = LeadershipLog(node_id)
         self._clock_log = ClockLog()
         self._started_at = float("inf")
         self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
         self._has_joined = False
-        self._told_differences: set[Difference] = set()
+        self._difference_log = DifferenceLog()
         self._step_scheduled = False
-        self._waking: asyncio.TimerHandle | None = None
-        self._wakes_at = float("inf")
-        """When `_waking` calls `_step`, on `clock`."""
         self._reporting: asyncio.TimerHandle | None = None
         self._reports = 0
-        self._stopped = False
-        self._table: Mapping[str, NodeRecord] | None = None
-        """The nodes in the exchange, or those that were kept, of which `_nodes` was made."""
-        self._cluster: tuple[Binding | None, tuple[str, ...]] = (None, ())
-        """The binding and the voters, of which it was made too."""
-        self._nodes: KnownNodes
-        self._kept_nodes = KeptNodes.read(folder.disk)
-        self._connected_nodes: KnownNodes | None = None
-        """The nodes with whose addresses the transport works, if they are not the founders in the configuration."""
+        self._timers: Timers
+        self._pulse: Pulse
+        self.cluster: ClusterView
+        self.submissions: Submissions
         self._transport: PeerNetwork
         self._member: Member
         self._own_record: OwnRecord
@@ -193,14 +162,19 @@ class NodeService:
         self._history_supply: HistorySupply
         self._snapshots: NodeSnapshots
         self._freshness: Freshness
+        self._beside_the_log: Mapping[type, Callable[..., None]]
+        """Who takes the messages that are not for the member."""
 
     def attach(self, transport: PeerNetwork, settings: MemberSettings | None = None) -> None:
         """Connect the node to its peers; before `start`. `settings` replace those of the configuration."""
         self._transport = transport
         self._loop = asyncio.get_running_loop()
+        self._timers = Timers(self.clock, self._step, self.config.raft.election_timeout_min_s)
+        self._pulse = Pulse(self._on_beat, self._timers.later)
+        kept_nodes = KeptNodes.read(self._folder.disk)
         self._member = Member(
             node_id=self.node_id,
-            members=founders_of(self.config, self._kept_nodes.newest(self._folder.state)),
+            members=founders_of(self.config, kept_nodes.newest(self._folder.state)),
             folder=self._folder,
             transport=transport,
             observer=self,
@@ -208,6 +182,19 @@ class NodeService:
             wall_clock_ns=self._wall_clock_ns,
             random_source=self._random,
             settings=settings or member_settings(self.config),
+        )
+        self.cluster = ClusterView(
+            config=self.config,
+            node_id=self.node_id,
+            folder=self._folder,
+            kept_nodes=kept_nodes,
+            member=self._member,
+            transport=transport,
+            clock=self.clock,
+            on_disk_thread=self._writer.call,
+        )
+        self.submissions = self._new_submissions(
+            self.config, self._member, self.cluster, self._measurements, self.clock, self._schedule_step
         )
         self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock)
         self._handover_keeper = HandoverKeeper(
@@ -231,16 +218,24 @@ class NodeService:
             lambda: self.log_time_now if self.ready else None,
         )
         self._history_supply = HistorySupply(
-            self.history, transport, lambda: self.nodes.peers, lambda: self._member.state, self.clock
+            self.history, transport, lambda: self.cluster.nodes.peers, lambda: self._member.state, self.clock
         )
         self._snapshots = NodeSnapshots(
             self._member,
             SnapshotWriter(self._folder.snapshots),
             self._writer,
             self.history.has_synced,
-            self._stalls,
+            self._timers.stalls,
             self._run,
         )
+        self._beside_the_log = {
+            HistoryRequest: self._history_supply.requested,
+            HistoryPage: self._history_supply.answered,
+            SigningRequest: self.peer_signatures.requested,
+            SigningReply: self.peer_signatures.answered,
+            HandoverNotice: self._handover_keeper.told,
+            KeyNotice: self._handover_keeper.told,
+        }
         stale_after_s = max(LEAST_STALE_AFTER_S, 2 * self.config.raft.fallback_timeout_s)
         self._freshness = Freshness(stale_after_s, self._member.state.exchange.time or self._wall_clock_ns())
         # Before anybody can submit anything. From now on the log writer's thread measures.
@@ -266,24 +261,16 @@ class NodeService:
                 return
             await asyncio.sleep(POLL_S)
 
-    async def settle(self, *, timeout_s: float) -> None:
-        """Returns when all that was entered here is executed, or after `timeout_s`; when nothing more can be."""
-        deadline = self.clock() + timeout_s
-        intakes = (self._member.intake, self._member.batches.waiting)
-        while any(one.holds_own for one in intakes) and self.clock() < deadline:  # noqa: ASYNC110 (no event tells it)
-            await asyncio.sleep(POLL_S)
-
     async def stop(self) -> None:
         """End the timers and write what waits. The transport is stopped by its owner."""
-        self._stopped = True
-        for timer in (self._waking, self._reporting):
-            if timer is not None:
-                timer.cancel()
+        self._timers.stop()
+        if self._reporting is not None:
+            self._reporting.cancel()
         self._pulse.stop()
         self._snapshots.stop()
         self.peer_signatures.stop()
         await self.history.stop()
-        self._keep_nodes()
+        self.cluster.keep_nodes()
         self._handover_keeper.store()
         self._folder.wal.record_commit()
         await self._writer.close()
@@ -297,16 +284,6 @@ class NodeService:
         return self._member.state
 
     @property
-    def nodes(self) -> KnownNodes:
-        """The nodes of the cluster. The same object as long as nothing changes."""
-        table = self._kept_nodes.newest(self._member.state)
-        cluster = (self._folder.binding, self._member.raft.voters)
-        if table is not self._table or cluster != self._cluster:
-            self._table, self._cluster = table, cluster
-            self._nodes = known_nodes(self.config, self.node_id, table, *cluster)
-        return self._nodes
-
-    @property
     def cluster_id(self) -> str | None:
         """None until this node has learned it. A cluster has none below the feature level that brings it."""
         return self._member.identity.cluster_id
@@ -317,24 +294,6 @@ class NodeService:
         return () if self._folder.binding is None else self._folder.binding.earlier_ids
 
     @property
-    def kept_out(self) -> Mapping[str, str]:
-        """The nodes that this one has refused lately, or that have refused it, each with the reason."""
-        return self._transport.kept_out
-
-    @property
-    def different_settings(self) -> dict[str, dict[str, str]]:
-        """The shared settings that differ among this node and those connected to it, each with its value by node."""
-        settings = {node_id: dict(values) for node_id, values in self._transport.settings.items()}
-        for node_id in settings.keys() - self._member.raft.voters:
-            settings[node_id].pop(DURABILITY, None)
-        return differences(settings)
-
-    @property
-    def voters(self) -> tuple[str, ...]:
-        """The newest list of voters that this node knows to be committed."""
-        return self._member.raft.electorate.committed_voters
-
-    @property
     def handovers(self) -> Iterable[Handover]:
         """The handovers between lists of voters that this node knows."""
         return self._handover_keeper.handovers
@@ -343,24 +302,6 @@ class NodeService:
     def awaits_handover(self) -> bool:
         """Whether the list of voters has just changed, and signatures of the handover are still to come."""
         return self._handover_keeper.is_awaiting
-
-    def is_fresh(self) -> bool:
-        """For the handshake with a peer."""
-        return self._member.identity.is_fresh
-
-    def notice(self) -> ClusterNotice:
-        """For the handshake with a peer."""
-        return self._member.identity.notice
-
-    @property
-    def feature_level(self) -> int:
-        """That of the cluster, as far as this node knows.
-
-        After a restart, its log may not be applied yet. But if it has named nodes, the level is at least the first one
-        that has them.
-        """
-        level = self._member.state.exchange.feature_level
-        return max(level, FIRST_LEVELS[AddNode]) if self._kept_nodes.nodes else level
 
     @property
     def origin(self) -> str:
@@ -390,7 +331,7 @@ class NodeService:
     @property
     def stood_still_s(self) -> float:
         """See `StallMeter.stood_still_s`."""
-        return self._stalls.stood_still_s(self.clock())
+        return self._timers.stalls.stood_still_s(self.clock())
 
     def _review_freshness(self) -> None:
         now, applied_index = self.clock(), self._member.raft.applied_index
@@ -432,143 +373,6 @@ class NodeService:
                 return
             await asyncio.sleep(POLL_S)
 
-    def check_level(self, command: Command) -> None:
-        """Raises NotEnabledError if the cluster's feature level is too low for the command.
-
-        As long as the log is empty, the level is unknown, and only `submit` refuses the command.
-        """
-        exchange = self.state.exchange
-        if exchange.watermarks:
-            check_level(command, exchange.feature_level)
-
-    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
-        """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
-
-        With the name of a client as `batch_of`, later commands may overtake them (batch_queue.py).
-        """
-        began_at = self.clock()
-        encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
-        for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
-            await asyncio.sleep(0)
-            encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
-        first_sequence = self._take(commands, encoded, batch_of)
-        reports = await self.submission(self._origin_of(batch_of), first_sequence, len(commands), wait_s=wait_s)
-        took_s = self.clock() - began_at
-        log_answered(reports, took_s)
-        if reports[-1].execution is not None:
-            self._measurements.submit_to_report_s.observe(took_s, len(reports))
-        return reports
-
-    def _origin_of(self, batch_of: str | None) -> str:
-        return self._member.origin if batch_of is None else self._member.batches.origin
-
-    def has_batch_of(self, client: str) -> bool:
-        """Whether a batch of this client is not executed yet, so that a new command would overtake it."""
-        return client in self._member.batches.last_of
-
-    async def wait_for_batch_of(self, client: str, *, timeout_s: float) -> None:
-        """Returns when the batches that this client has now are executed. Raises BusyError after `timeout_s`."""
-        if not await self._wait_for_batches(self._member.batches.last_of.get(client, 0), timeout_s):
-            raise BusyError(
-                f"an earlier batch of this client was not executed within {timeout_s:g} s, and later commands must "
-                "wait for it; nothing was taken, so try again"
-            )
-
-    async def _wait_for_batches(self, last_sequence: int, timeout_s: float) -> bool:
-        """Returns whether they were executed up to this sequence in time."""
-        origin = self._member.batches.origin
-        if last_sequence <= self._member.state.exchange.watermarks.get(origin, 0):
-            return True
-        return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
-
-    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
-        """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
-        later, with the reports of those that are executed at a time; see `Publisher.listen`.
-        """
-        began_at = self.clock()
-        first_sequence = self._take(commands, self._member.encoded(commands))
-
-        def reported(reports: Sequence[Report]) -> None:
-            took_s = self.clock() - began_at
-            log_answered(reports, took_s)
-            self._measurements.submit_to_report_s.observe(took_s, len(reports))
-            on_reports(reports)
-
-        self._publisher.listen(self._member.origin, first_sequence, len(commands), reported)
-        return first_sequence
-
-    def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
-        """Takes all commands or none, and returns the sequence of the first. The session reads results in the state."""
-        requests = [request for _, request in steps if request is not None]
-        return self._take(requests, self._member.encoded_for_session(account, steps))
-
-    def stop_waiting(self, first_sequence: int) -> None:
-        """Nobody waits any more for the reports of the `enter` that returned this sequence."""
-        self._publisher.stop_listening(self._member.origin, first_sequence)
-
-    def _take(
-        self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]], batch_of: str | None = None
-    ) -> int:
-        try:
-            first_sequence = self._member.submit_encoded(encoded, batch_of)
-        except RaftbookError as error:
-            log_refused(commands, error)
-            raise
-        log_taken(self._origin_of(batch_of), first_sequence, commands)
-        self._schedule_step()
-        return first_sequence
-
-    async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
-        """As `Publisher.wait_for_reports`. NotHeldError also if nobody made such a submission."""
-        self._check_was_made(origin, first_sequence + count - 1)
-        return await self._publisher.wait_for_reports(
-            origin,
-            first_sequence,
-            count,
-            watermark=lambda: self.state.exchange.watermarks.get(origin, 0),
-            wait_s=wait_s,
-        )
-
-    def _check_was_made(self, origin: str, last_sequence: int) -> None:
-        """What nobody entered is never answered, so nobody should wait for it.
-
-        Of other origins this node knows only what has come here, so their later sequences may be on their way.
-        """
-        for own in (self._member.intake, self._member.batches.waiting):
-            if origin == own.origin and last_sequence > (last := own.last_sequence):
-                raise NotHeldError(
-                    f"{origin} has made {last} submissions so far; number {last_sequence} does not exist yet"
-                )
-        if origin != self._member.origin and origin.partition(".")[0] not in self.nodes.ids:
-            raise NotHeldError(f"{origin} is not an origin of this cluster; copy it from the report of the submission")
-
-    async def wait_applied(self, index: int, *, timeout_s: float) -> None:
-        """Returns when the log is applied up to `index`; NotReadyError after `timeout_s`."""
-        await self._publisher.wait_for_index(index, applied_index=self._member.raft.applied_index, timeout_s=timeout_s)
-
-    async def barrier(self, *, timeout_s: float) -> None:
-        """Returns when all that was ordered before the call is applied here: a tick goes through the log.
-
-        The tick also follows all that this node has taken, so it waits for large batches.
-
-        Raises:
-            NoQuorumError: it did not get through in `timeout_s`.
-            StorageFullError: as in `submit`.
-        """
-        deadline = self._loop.time() + timeout_s
-        is_done = await self._wait_for_batches(self._member.batches.waiting.last_sequence, timeout_s)
-        if not is_done and self._member.raft.leader:
-            raise NoQuorumError(
-                f"no linearizable read within {timeout_s:g} s: this node has taken a large batch that is not executed "
-                "yet; try again, or ask another node"
-            )
-        if not is_done or (await self.submit([Tick()], wait_s=deadline - self._loop.time()))[0].execution is None:
-            leader = self._member.raft.leader
-            reason = f"leader {leader} did not confirm it" if leader else "there is no leader"
-            raise NoQuorumError(
-                f"no linearizable read within {timeout_s:g} s: {reason}; check that a majority of the nodes is running"
-            )
-
     async def state_digest(self) -> tuple[int, str]:
         """(index, digest) of the whole state as it is now; computed beside the loop, which goes on. O(state).
 
@@ -593,7 +397,7 @@ class NodeService:
             draining=self.draining,
             storage_full=self._member.storage_full,
             storage_free_bytes=figures.free_bytes,
-            longest_stall_ms=milliseconds(self._stalls.longest_s),
+            longest_stall_ms=milliseconds(self._timers.stalls.longest_s),
             clock_ahead_s=round(self._member.clocks_ahead_s[self.node_id], 3),
             log_time_ahead_s=round(self._member.log_time_ahead_s, 3),
             history_fault=self.history.fault,
@@ -620,40 +424,10 @@ class NodeService:
         )
         return self._measurements.collect(figures)
 
-    @property
-    def reaches_majority(self) -> bool:
-        """Of the nodes that vote, by this node's log: after a restart, it may hold voters that nothing else names."""
-        return is_majority(self._member.raft.voters, {self.node_id, *self._transport.connected})
-
-    def cluster(self) -> list[PeerStatus]:
-        """What is known of this node and of those that it connects to. An observer does not tell of other observers."""
-        now = self.clock()
-        heard = {**self._member.heard, self.node_id: HeardReport(self._member.own_report(), now)}
-        reachable = {self.node_id, *self._transport.connected}
-        ahead_s, releases = self._member.clocks_ahead_s, self._member.releases
-        return [
-            peer_status(
-                node,
-                heard.get(node.node_id),
-                node.node_id in reachable,
-                now,
-                ahead_s.get(node.node_id),
-                releases.get(node.node_id),
-            )
-            for node in self.nodes.members
-            if node.node_id == self.node_id or node.node_id in self.nodes.peers
-        ]
-
-    @property
-    def next_vote(self) -> str:
-        """What this leader waits for before it gives a node its vote, or takes it; empty if it waits for nothing."""
-        return self._member.proposer.next_voters.reason
-
     # What the log does to the state (ReplicaObserver).
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
-        self._publisher.executed(result, watermarks)
-        self._measurements.entry_submissions.observe(len(result))
+        self.submissions.executed(result, watermarks)
         log_executed(result)
         log_refused_configuration(result)
         self._feed_keeper.executed(result)
@@ -662,7 +436,7 @@ class NodeService:
             self._handover_keeper.changed(self._member.state, self.log_time_now)
 
     def applied(self, index: int) -> None:
-        self._publisher.applied(index)
+        self.submissions.applied(index)
         self._feed_keeper.applied(index)
         self.history.applied(index)
 
@@ -670,12 +444,20 @@ class NodeService:
         """Nothing needs to be prepared."""
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
-        self._publisher.restored(watermarks)
+        self.submissions.restored(watermarks)
         self._feed_keeper.restored()
         self.history.restored()
         self._handover_keeper.restored(self._member.state)
 
-    # What the transport tells. An exception in any of these halts the node: its state can no longer be trusted.
+    # What the transport asks and tells. An exception here halts the node: its state can no longer be trusted.
+
+    def is_fresh(self) -> bool:
+        """For the handshake with a peer."""
+        return self._member.identity.is_fresh
+
+    def notice(self) -> ClusterNotice:
+        """For the handshake with a peer."""
+        return self._member.identity.notice
 
     def on_connected(self, peer: str, hello: Hello) -> None:
         self._member.connected(peer, hello)
@@ -691,20 +473,9 @@ class NodeService:
 
     def on_message(self, peer: str, message: Message) -> None:
         """Raises ProtocolError where the connection is to be closed."""
-        if type(message) is HistoryRequest:
-            self._history_supply.requested(peer, message)
-            return
-        if type(message) is HistoryPage:
-            self._history_supply.answered(peer, message)
-            return
-        if type(message) is SigningRequest:
-            self.peer_signatures.requested(peer, message)
-            return
-        if type(message) is SigningReply:
-            self.peer_signatures.answered(peer, message)
-            return
-        if type(message) is HandoverNotice or type(message) is KeyNotice:
-            self._handover_keeper.told(peer, message)
+        take = self._beside_the_log.get(type(message))
+        if take is not None:
+            take(peer, message)
             return
         was_trusted = type(message) is LogReminder and self._member.raft.as_voter.is_trusted
         try:
@@ -726,7 +497,7 @@ class NodeService:
     # The loop's work.
 
     def _schedule_step(self) -> None:
-        if not self._step_scheduled and not self._stopped:
+        if not self._step_scheduled and not self._timers.is_stopped:
             self._step_scheduled = True
             self._loop.call_soon(self._scheduled_step)
 
@@ -755,7 +526,7 @@ class NodeService:
 
     def _step(self) -> None:
         self._step_scheduled = False
-        if self._stopped:
+        if self._timers.is_stopped:
             return
         member, raft = self._member, self._member.raft
         try:
@@ -774,9 +545,7 @@ class NodeService:
                 self._tell_key()  # A new node does not wait for its next report: it should sign as soon as it is ready.
             if is_more_to_do:
                 self._schedule_step()
-            due_at = member.due_at
-            if due_at < self._wakes_at:
-                self._sleep_until(due_at)
+            self._timers.wake_by(member.due_at)
         except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
             self._fail(error)
 
@@ -793,27 +562,6 @@ class NodeService:
         if lone_writes.needs_zeros():
             self._write_zeros()
         return True
-
-    def _sleep_until(self, due_at: float) -> None:
-        if self._waking is not None:
-            self._waking.cancel()
-        self._wakes_at = due_at
-        self._waking = self._later(max(SHORTEST_SLEEP_S, due_at - self.clock()), self._wake)
-
-    def _wake(self) -> None:
-        self._waking = None
-        self._wakes_at = float("inf")
-        self._step()
-
-    def _later(self, delay_s: float, action: Callable[[], None]) -> asyncio.TimerHandle:
-        return self._loop.call_later(delay_s, self._on_timer, self.clock() + delay_s, action)
-
-    def _on_timer(self, due_at: float, action: Callable[[], None]) -> None:
-        late_s = self._stalls.timer_came(due_at, self.clock())
-        if late_s >= self.config.raft.election_timeout_min_s:
-            _log.warning("the node stood still, long enough for others to elect a leader", ms=milliseconds(late_s))
-        if not self._stopped:
-            action()
 
     def _run(self, action: Callable[[], None]) -> None:
         self._pulse.work()
@@ -834,14 +582,16 @@ class NodeService:
 
     def _report(self) -> None:
         """Tell the peers how this node stands, and see to what nothing else calls for."""
-        self._reporting = self._later(REPORT_S, self._report)
+        self._reporting = self._timers.later(REPORT_S, self._report)
         self._reports += 1
         if self._reports % REPORTS_A_MEASUREMENT == 0:
             self._writer.measure()
         self._review_freshness()
         self._history_supply.review()
         self._handover_keeper.review()
-        self._connect_to_peers()
+        self.cluster.connect_to_peers()
+        if self._reports == REPORTS_UNTIL_ADDED:
+            self.cluster.warn_if_alone()
         self._own_record.tell_addresses()
         self._tell_key()
         if self._snapshots.writer.is_busy or self._member.snapshot_due() is not None:
@@ -851,7 +601,7 @@ class NodeService:
             for node_id in self._transport.foreign:
                 self._member.kept_out(node_id)
             self._member.report()
-            self._tell_differences()
+            self._difference_log.review(self._member.differences)
             self._snapshots.review()
         except (StateDivergedError, LogConflictError) as error:
             self._fail(error)
@@ -860,55 +610,9 @@ class NodeService:
         # A wall clock may have been put forward, and something expires sooner than it seemed.
         self._schedule_step()
 
-    def _connect_to_peers(self) -> None:
-        """As soon as the log names them, or where there is no log yet: the founders know each other already.
-
-        After a restart, the log may need voters that the configuration does not name before any of it is applied.
-        """
-        nodes = self.nodes
-        own = self.config.node(self.node_id)
-        needs_others = not nodes.ids.issuperset(self._member.raft.voters)
-        if nodes is not self._connected_nodes and (self._table or own.joins or needs_others):
-            self._connected_nodes = nodes
-            self._transport.set_peers(nodes.peers)
-            self._keep_nodes()
-        status = self._member.status
-        if status.leader is not None or self._reports != REPORTS_UNTIL_ADDED:
-            return
-        if status.last_index:
-            _log.warning(
-                "this node finds no leader",
-                voters=self._member.raft.voters,
-                fix="start most of these nodes; if they run, ask them with `raftbook cluster status` whether this node "
-                "was removed",
-            )
-        elif own.joins:
-            _log.warning(
-                "this node waits until it is added to the cluster",
-                fix=f"run `raftbook cluster add-node {own.id} --peer-address {own.peer_address} --api-address "
-                f"{own.api_address}`",
-            )
-
     def _tell_key(self) -> None:
         if self._own_record.tell_key(self.signer.logged_key):
             self._schedule_step()
-
-    def _keep_nodes(self) -> None:
-        """For the next start, if the exchange has others than those that are kept."""
-        state = self._member.state
-        table = self._kept_nodes.newest(state)
-        if table is state.exchange.nodes and table != self._kept_nodes.nodes:
-            self._kept_nodes = KeptNodes(state.index, table)
-            self._writer.call(partial(self._kept_nodes.write, self._folder.disk))
-
-    def _tell_differences(self) -> None:
-        """Once for each peer: somebody has to look, if it is not this node that halts."""
-        for difference in self._member.differences:
-            if difference not in self._told_differences:
-                self._told_differences.add(difference)
-                _log.error(
-                    "a peer has a different state; the node that differs from most others stops", **difference._asdict()
-                )
 
     def _measured(self, figures: StorageFigures) -> None:
         if self._member.measured(figures):

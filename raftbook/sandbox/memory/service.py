@@ -45,7 +45,9 @@ _OF_THE_CLUSTER: Final = (AddNode, PromoteNode, RemoveNode, RaiseLevel)
 
 
 class MemoryService:
-    """A `Node` of desk/service.py. Its time is `log_time_now`, and only `pass_time` moves it.
+    """A `Node` of desk/service.py, and its own `Submissions` and `Cluster`.
+
+    Its time is `log_time_now`, and only `pass_time` moves it.
 
     Of `config`, it leaves out the nodes, the keys and the rate limits: it has one caller, who may do everything.
     """
@@ -69,6 +71,7 @@ class MemoryService:
         self.config = replace(config, nodes=(NODE,), limits=limits, security=SecurityConfig(), binance=BinanceConfig())
         self.clock = asyncio.get_running_loop().time
         self.log_time_now = start_ns
+        self.submissions = self.cluster = self
         self.state = StateMachine()
         self.history = MemoryHistory(lambda: self.state)
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
@@ -215,7 +218,7 @@ class MemoryService:
             storage_free_bytes=0,
         )
 
-    def cluster(self) -> list[PeerStatus]:
+    def statuses(self) -> list[PeerStatus]:
         own = PeerStatus(
             NODE.id, NODE.peer_address, NODE.api_address, reachable=True, release=__version__, newest_level=NEWEST_LEVEL
         )

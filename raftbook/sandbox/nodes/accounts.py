@@ -42,7 +42,7 @@ def accounts_of_request(scope: Scope) -> list[str]:
 
 async def open_accounts(service: SandboxService, accounts: Iterable[str]) -> None:
     """Returns when they have money. Raises a RaftbookError if the cluster cannot give it now."""
-    if not await service.submit_own(service.play_money(accounts)):
+    if not await service.submit_own(service.submissions.play_money(accounts)):
         raise NoQuorumError("the sandbox has no leader to give this account its play money; try again")
 
 

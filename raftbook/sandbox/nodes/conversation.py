@@ -72,7 +72,9 @@ class SandboxConversation:
         if not setting.may_resume:
             messages = [_POSITION.sub(b'"from_sequence":null', message) for message in messages]
         if setting.fault_of is None or not setting.has_faults():
-            known = [*takewhile(lambda message: not setting.service.play_money(accounts_in(message)), messages)]
+            known = [
+                *takewhile(lambda message: not setting.service.submissions.play_money(accounts_in(message)), messages)
+            ]
             if known:
                 return self._door.take(known, is_text)
         self._socket.hold(self._take_later(messages[0]))

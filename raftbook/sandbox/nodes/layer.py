@@ -222,7 +222,9 @@ class Layer:
                 self.note_unknown(f"{scope['method']} {scope.get(_HOST, '')}{scope['path']}")
             key = header_of(scope, KEY_HEADER)
             sender = f" by {key}" if key else ""
-            self._service.refusals.append(f"{scope['method']} {scope['path']}{sender}: {scope['status']} {told}")
+            self._service.submissions.refusals.append(
+                f"{scope['method']} {scope['path']}{sender}: {scope['status']} {told}"
+            )
         await send(message)
 
     def _begin(self, begin: Begin, scope: Scope, socket: PingingSocket) -> Conversation:

@@ -159,7 +159,7 @@ class Node:
         """Returns the log index at which the last trade has this price."""
         service = self._service
         if len(self._config.nodes) > 1:
-            await service.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
+            await service.submissions.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
         target = units_of(price, service.state.exchange.instruments[symbol])
         async with service.traders_turn():
             for commands in service.traders.move(lambda: service.state.exchange, symbol, target):
@@ -171,7 +171,7 @@ class Node:
     # What else the director asks.
 
     async def catch_up(self, index: int) -> None:
-        await self._service.wait_applied(index, timeout_s=WAIT_S)
+        await self._service.submissions.wait_applied(index, timeout_s=WAIT_S)
 
     async def status(self) -> dict[str, object]:
         service = self._service
@@ -205,7 +205,9 @@ class Node:
         accounts = [account for account in exchange.funds.transfers if account not in TRADERS]
         orders = [order for account in accounts for order in exchange.orders(account, open_only=False)[-_ORDERS_TOLD:]]
         latest = sorted(orders, key=lambda order: order.order_id)[-_ORDERS_TOLD:]
-        return [_told(order, exchange.instruments[order.symbol]) for order in latest], [*self._service.refusals]
+        return [_told(order, exchange.instruments[order.symbol]) for order in latest], [
+            *self._service.submissions.refusals
+        ]
 
 
 def _told(order: OrderState, instrument: Instrument) -> str:

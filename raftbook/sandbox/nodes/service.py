@@ -12,13 +12,15 @@ import socket
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.node.submissions import Submissions
 from raftbook.errors import RaftbookError
 from raftbook.records.history.worker import process as history_process
 from raftbook.sandbox.market.markets import Values, deposits_for, pairs_of
@@ -38,40 +40,17 @@ clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", 
 """For the request at work. It is a list, so that it can be emptied for timers that outlive the request."""
 
 
-class SandboxService(NodeService):
-    """It gives new accounts play money, refills the book, and keeps the latest `refusals` as sentences.
+class SandboxSubmissions(Submissions):
+    """It gives new accounts play money, and keeps the latest `refusals` as sentences."""
 
-    The node that took an order enters the refill before it reads another request. So a program's next order always
-    comes after the refill in the log, and its fills do not depend on timing.
-    """
-
-    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values, seed: int) -> None:
+    def __init__(self, values: Values, *parts: Any) -> None:
+        super().__init__(*parts)
         self._values = values
-        self.traders = Traders(values, seed)
-        self._refills = Refills(self.traders, pairs_of(config.instruments))
-        self._refilled = asyncio.Event()
-        """Clear while a refill waits for the log."""
-        self._refilled.set()
-        self._has_turn = False
-        """True while the traders make a step or a move."""
         self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
-        super().__init__(
-            config,
-            node_id,
-            folder,
-            on_failure=halt,
-            random_source=random.Random(),  # noqa: S311 (it draws timeouts)
-            new_history=_ForkedHistory,
-        )
-
-    @property
-    def log_time_now(self) -> int:
-        """Doors see the clock of a fault. Log time itself could never go back again."""
-        return super().log_time_now + sum(clock_ahead_ns.get())
 
     def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
         """The deposits for the accounts that have never had money."""
-        exchange = self.state.exchange
+        exchange = self._member.state.exchange
         fee_accounts = {instrument.fee_account for instrument in exchange.instruments.values()}
         return [
             deposit
@@ -81,53 +60,6 @@ class SandboxService(NodeService):
             and IDENTIFIER_PATTERN.fullmatch(account)
             for deposit in deposits_for(account, exchange.assets, self._values)
         ]
-
-    async def submit_own(self, commands: Sequence[Command]) -> bool:
-        """Commands of the sandbox itself. Returns whether all were executed.
-
-        It first waits for a refill, also without commands. Each HTTP request passes here, so it reads the full book.
-        """
-        await self._wait_for_refill()
-        return not commands or (await super().submit(commands, wait_s=WAIT_S))[-1].execution is not None
-
-    @contextlib.asynccontextmanager
-    async def traders_turn(self) -> AsyncIterator[None]:
-        """For a step or a move. No refill comes between what the traders read and what they submit."""
-        self._has_turn = True
-        try:
-            await self._wait_for_refill()
-            yield
-        finally:
-            self._has_turn = False
-            self._refill()
-
-    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
-        if any(run.origin.startswith(self.origin) for run in result.runs):
-            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers, which may wake a program.
-        super().executed(result, watermarks)
-
-    def _refill(self) -> None:
-        if self._stopped or self._has_turn or not self._refilled.is_set():
-            return
-        commands = self._refills.due(self.state.exchange)
-        left = len(commands)
-
-        def reported(reports: Sequence[Report]) -> None:
-            nonlocal left
-            left -= len(reports)
-            if not left:
-                self._refilled.set()
-
-        if commands:
-            with contextlib.suppress(RaftbookError):  # The node takes no commands now. The next trade tries again.
-                super().enter(commands, reported)
-                self._refilled.clear()
-
-    async def _wait_for_refill(self) -> None:
-        """Gives up if the cluster has no leader for long."""
-        if not self._refilled.is_set():
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._refilled.wait(), WAIT_S)
 
     async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
         self._open_accounts(commands)
@@ -163,6 +95,89 @@ class SandboxService(NodeService):
                 names = (getattr(event.command, name, None) for name in ("account", "symbol", "client_order_id"))
                 told = " ".join([type(event.command).__name__, *filter(None, names)])
                 self.refusals.append(f"{told}: {event.reason}" + (f" ({event.detail})" if event.detail else ""))
+
+
+class SandboxService(NodeService):
+    """It refills the book.
+
+    The node that took an order enters the refill before it reads another request. So a program's next order always
+    comes after the refill in the log, and its fills do not depend on timing.
+    """
+
+    submissions: SandboxSubmissions
+
+    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values, seed: int) -> None:
+        self.traders = Traders(values, seed)
+        self._refills = Refills(self.traders, pairs_of(config.instruments))
+        self._refilled = asyncio.Event()
+        """Clear while a refill waits for the log."""
+        self._refilled.set()
+        self._has_turn = False
+        """True while the traders make a step or a move."""
+        super().__init__(
+            config,
+            node_id,
+            folder,
+            on_failure=halt,
+            random_source=random.Random(),  # noqa: S311 (it draws timeouts)
+            new_history=_ForkedHistory,
+            new_submissions=partial(SandboxSubmissions, values),
+        )
+
+    @property
+    def log_time_now(self) -> int:
+        """Doors see the clock of a fault. Log time itself could never go back again."""
+        return super().log_time_now + sum(clock_ahead_ns.get())
+
+    async def submit_own(self, commands: Sequence[Command]) -> bool:
+        """Commands of the sandbox itself. Returns whether all were executed.
+
+        It first waits for a refill, also without commands. Each HTTP request passes here, so it reads the full book.
+        """
+        await self._wait_for_refill()
+        if not commands:
+            return True
+        reports = await Submissions.submit(self.submissions, commands, wait_s=WAIT_S)
+        return reports[-1].execution is not None
+
+    @contextlib.asynccontextmanager
+    async def traders_turn(self) -> AsyncIterator[None]:
+        """For a step or a move. No refill comes between what the traders read and what they submit."""
+        self._has_turn = True
+        try:
+            await self._wait_for_refill()
+            yield
+        finally:
+            self._has_turn = False
+            self._refill()
+
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        if any(run.origin.startswith(self.origin) for run in result.runs):
+            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers, which may wake a program.
+        super().executed(result, watermarks)
+
+    def _refill(self) -> None:
+        if self._timers.is_stopped or self._has_turn or not self._refilled.is_set():
+            return
+        commands = self._refills.due(self.state.exchange)
+        left = len(commands)
+
+        def reported(reports: Sequence[Report]) -> None:
+            nonlocal left
+            left -= len(reports)
+            if not left:
+                self._refilled.set()
+
+        if commands:
+            with contextlib.suppress(RaftbookError):  # The node takes no commands now. The next trade tries again.
+                Submissions.enter(self.submissions, commands, reported)
+                self._refilled.clear()
+
+    async def _wait_for_refill(self) -> None:
+        """Gives up if the cluster has no leader for long."""
+        if not self._refilled.is_set():
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._refilled.wait(), WAIT_S)
 
 
 class _Fork:

@@ -40,7 +40,7 @@ def check_not_draining(service: Service) -> None:
 
 
 def _must_wait(service: Service, caller: Caller) -> bool:
-    return not service.has_joined or service.has_batch_of(caller.name)
+    return not service.has_joined or service.submissions.has_batch_of(caller.name)
 
 
 async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, follows_batches: bool = True) -> float:
@@ -51,8 +51,8 @@ async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, fol
     until = asyncio.get_running_loop().time() + wait_s
     if not service.has_joined:
         await service.wait_joined(timeout_s=wait_s)
-    if follows_batches and service.has_batch_of(caller.name):
-        await service.wait_for_batch_of(caller.name, timeout_s=max(wait_s, SUBMISSION_WAIT_S))
+    if follows_batches and service.submissions.has_batch_of(caller.name):
+        await service.submissions.wait_for_batch_of(caller.name, timeout_s=max(wait_s, SUBMISSION_WAIT_S))
         check_not_draining(service)
     caller.check_current()
     return until
@@ -78,7 +78,7 @@ async def _submit_together(
         part = commands[len(reports) : len(reports) + size]
         batch_of = caller.name if len(part) > PART else None
         try:
-            reports += await service.submit(part, wait_s=left_s, batch_of=batch_of)
+            reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of)
         except RaftbookError as error:
             if not reports or isinstance(error, NotHeldError):  # That part was taken, but a snapshot has its reports.
                 raise
@@ -141,7 +141,7 @@ class OrderEntry:
             asyncio.get_running_loop().call_soon(self.hand_over)
         self._arrived.extend(requests)
         for request in requests:
-            if request.caller is not None and self._service.has_batch_of(request.caller.name):
+            if request.caller is not None and self._service.submissions.has_batch_of(request.caller.name):
                 self._behind_batches.add(request.caller)
             if type(request.command) is CorrectTrade and lacks_terms(self._service.state, request.command):
                 self._without_terms.append(request)
@@ -154,7 +154,7 @@ class OrderEntry:
             await self._holding
         self._alarm.cancel()
         for first_sequence in self._entered:
-            self._service.stop_waiting(first_sequence)
+            self._service.submissions.stop_waiting(first_sequence)
         self._entered.clear()
         self._waiting_count = 0
         self._reported.clear()
@@ -214,7 +214,7 @@ class OrderEntry:
             for request in requests:
                 if request.caller is not None:
                     request.caller.check_current()
-            entered.first_sequence = self._service.enter(commands, partial(self._take_reports, entered))
+            entered.first_sequence = self._service.submissions.enter(commands, partial(self._take_reports, entered))
         except Exception as error:  # noqa: BLE001 (it is the answer)
             if len(requests) > 1 and isinstance(error, RaftbookError):
                 for request in requests:  # The node may take some of them.
@@ -235,7 +235,7 @@ class OrderEntry:
             self._waiting_count -= 1
             if entered.waiting_count == 0:
                 del self._entered[entered.first_sequence]
-                self._service.stop_waiting(entered.first_sequence)
+                self._service.submissions.stop_waiting(entered.first_sequence)
         return request
 
     # Commands that were executed.

@@ -90,9 +90,9 @@ class NodeDesk(Desk):
     async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
         """Waits until the state has this log index, or all that was ordered before the call."""
         if at_least is not None and self._service.state.index < at_least:
-            await self._service.wait_applied(at_least, timeout_s=wait_s)
+            await self._service.submissions.wait_applied(at_least, timeout_s=wait_s)
         if is_linearizable:
-            await self._service.barrier(timeout_s=wait_s)
+            await self._service.submissions.barrier(timeout_s=wait_s)
 
     # What reading a command needs of the state.
 
@@ -120,7 +120,7 @@ class NodeDesk(Desk):
 
     def check_level(self, command: Command) -> None:
         """Raises NotEnabledError if the cluster's feature level is too low for the command."""
-        self._service.check_level(command)
+        self._service.submissions.check_level(command)
 
     async def with_trade_terms(self, caller: Caller, command: Command) -> Command:
         """A `correct_trade` gets the terms of its trade. Raises as trade_terms.py says, or a 403 problem."""
@@ -152,7 +152,7 @@ class NodeDesk(Desk):
             try:
                 caller.check_command(element)
                 if not is_newest:
-                    self._service.check_level(element)
+                    self._service.submissions.check_level(element)
                 if type(element) is CorrectTrade:
                     await self.slices.turn()
                     allowed.append(await self.with_trade_terms(caller, element))
@@ -181,10 +181,12 @@ class NodeDesk(Desk):
         caller.check_role(Role.ADMIN)
         service = self._service
         command = SessionControl(session_id, action, refuses_loss, service.log_time_now + _CONTROL_S * 10**9)
-        sequence = service.enter_for_session("", [(command, None)])
+        sequence = service.submissions.enter_for_session("", [(command, None)])
         execution = None
         with contextlib.suppress(NotHeldError):
-            execution = (await service.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[0].execution
+            execution = (await service.submissions.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[
+                0
+            ].execution
         if execution is None:
             raise OutcomeUnknownError(
                 "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"
@@ -238,8 +240,8 @@ class NodeVisit(Visit):
             await asyncio.sleep(pause_s)
             with contextlib.suppress(BusyError):
                 # If the caller has a batch, the cancel queues behind it.
-                batch_of = self.caller.name if self._service.has_batch_of(self.caller.name) else None
-                await self._service.submit([command], wait_s=0.0, batch_of=batch_of)
+                batch_of = self.caller.name if self._service.submissions.has_batch_of(self.caller.name) else None
+                await self._service.submissions.submit([command], wait_s=0.0, batch_of=batch_of)
                 return
         raise BusyError("the intake stays full")
 
@@ -257,14 +259,16 @@ class NodeVisit(Visit):
             BusyError, StorageFullError: call again later, with the same first step.
             ProblemError: the caller may not send a request.
         """
-        if self._service.has_batch_of(self.caller.name) and any(request is not None for _, request in steps):
+        if self._service.submissions.has_batch_of(self.caller.name) and any(
+            request is not None for _, request in steps
+        ):
             raise BusyError("an earlier batch of this client is not executed yet")
         checked = [] if self.caller.is_unrestricted else [request for _, request in steps if request is not None]
         if checked:
             self.caller.check_current()
         for command in checked:
             self.caller.check_command(command)
-        first_sequence = self._service.enter_for_session(account, steps)
+        first_sequence = self._service.submissions.enter_for_session(account, steps)
         for command in checked:
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))

@@ -24,7 +24,7 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
     trade_id = command.trade_id
     if not service.has_joined:
         await service.wait_joined(timeout_s=PATIENCE_S)
-    service.check_level(command)
+    service.submissions.check_level(command)
     if trade_id > progress_of(service.state).last_trade_id:
         await _catch_up(service, trade_id)
         if trade_id > (last := progress_of(service.state).last_trade_id):
@@ -58,6 +58,6 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
 
 async def _catch_up(service: Service, trade_id: int) -> None:
     try:
-        await service.barrier(timeout_s=PATIENCE_S)
+        await service.submissions.barrier(timeout_s=PATIENCE_S)
     except NoQuorumError as error:
         raise NotReadyError(f"this node cannot look up trade {trade_id}, so it has taken nothing: {error}") from error

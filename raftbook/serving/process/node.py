@@ -146,7 +146,7 @@ def transport_of(
         on_message=service.on_message,
         tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
         listener=listener,
-        feature_level=lambda: service.feature_level,
+        feature_level=lambda: service.cluster.feature_level,
         settings=shared_settings(config),
     )
 
@@ -210,7 +210,7 @@ async def _serve(
     await service.hand_over(timeout_s=HAND_OVER_S)
     server.should_exit = True
     await serving
-    await service.settle(timeout_s=DRAIN_S)
+    await service.submissions.settle(timeout_s=DRAIN_S)
     await service.stop()
     await transport.stop()
     if not stopping.cancel():

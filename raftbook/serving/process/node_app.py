@@ -52,7 +52,9 @@ class NodeApp(Entrance):
             )
         )
         own_address = config.node(service.node_id).api_address
-        origins = AllowedOrigins(lambda: service.nodes.api_addresses, own_address, config.security.allowed_origins)
+        origins = AllowedOrigins(
+            lambda: service.cluster.nodes.api_addresses, own_address, config.security.allowed_origins
+        )
         super().__init__(doors, partial(admit, desk), origins, counts, config.security.trusted_proxies)
 
 

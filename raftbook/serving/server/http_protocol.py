@@ -412,7 +412,7 @@ class NodeHttpProtocol(ClientConnection):
         if not self.transport.can_write_eof():
             self.transport.close()  # The end of TLS has a handshake of its own.
             return
-        # A client that is still sending would lose the answer to the reset that a close now would be (RFC 9112 §9.6).
+        # A client that is still sending would lose the answer to the reset that a close now would be (RFC 9112 .9.6).
         self.transport.write_eof()
         self.loop.call_later(LINGER_S, self.transport.close)
 

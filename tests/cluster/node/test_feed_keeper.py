@@ -18,7 +18,7 @@ async def test_reports_come_first_and_what_a_turn_applies_is_told_once():
     told: list[str] = []
 
     async def enter(name: str, op: str, fields: dict) -> None:
-        [report] = await service.submit([command_from_fields(op, fields)], wait_s=10.0)
+        [report] = await service.submissions.submit([command_from_fields(op, fields)], wait_s=10.0)
         assert report.execution.accepted
         told.append(name)
 
@@ -46,8 +46,8 @@ async def test_the_feed_takes_no_turn_of_the_loop_while_no_listener_is_intereste
 
 async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():
     service = MemoryNode()
-    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
-    await service.submit([command_from_fields("new", order())], wait_s=1.0)
+    await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
+    await service.submissions.submit([command_from_fields("new", order())], wait_s=1.0)
     assert (service.feed.index, service.feed.sequence("ACME")) == (service.state.index, 2) == (5, 2)
     updates = service.feed.updates_after("ACME", 0)
     assert [(held.update.first_sequence, held.update.sequence) for held in updates] == [(1, 1), (2, 2)]
@@ -72,6 +72,6 @@ async def test_the_feed_goes_on_with_the_state_of_a_snapshot():
 
 async def state_with_a_bid() -> StateMachine:
     service = MemoryNode()
-    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
-    await service.submit([command_from_fields("new", order())], wait_s=1.0)
+    await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
+    await service.submissions.submit([command_from_fields("new", order())], wait_s=1.0)
     return service.state

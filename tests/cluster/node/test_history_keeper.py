@@ -53,7 +53,7 @@ async def trade(service: NodeService, first: int, count: int) -> None:
     """So many trades, each in an entry of its own."""
     for number in range(first, first + count):
         pair = [command_from_fields("new", fields) for fields in (sell(f"s{number}"), order(f"b{number}"))]
-        await service.submit(pair, wait_s=5)
+        await service.submissions.submit(pair, wait_s=5)
 
 
 async def fills(service: NodeService) -> Page:
@@ -64,7 +64,7 @@ async def fills(service: NodeService) -> Page:
 async def market(folder: Path, **limits: int):
     async with single_node(folder, **limits) as service:
         if not service.state.exchange.books:
-            await service.submit([command_from_fields("add_instrument", ACME)], wait_s=5)
+            await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=5)
         yield service
 
 
@@ -235,10 +235,12 @@ async def life(folder: Path, first: int, *, trades: bool = True) -> None:
         if trades:
             await trade(service, first, 15)
         else:
-            await service.submit([command_from_fields("add_asset", {"asset": "USD", "decimals": 0})], wait_s=5)
+            await service.submissions.submit(
+                [command_from_fields("add_asset", {"asset": "USD", "decimals": 0})], wait_s=5
+            )
             for number in range(first, first + 15):
                 deposit = {"account": "alice", "asset": "USD", "amount": "1", "reference": f"r{number}"}
-                await service.submit([command_from_fields("deposit", deposit)], wait_s=5)
+                await service.submissions.submit([command_from_fields("deposit", deposit)], wait_s=5)
         async with asyncio.timeout(20):
             while service.status().base_index <= began_at + 2:  # noqa: ASYNC110 (a node tells this by its status alone)
                 await asyncio.sleep(0.01)

@@ -14,7 +14,8 @@ from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, L
 from raftbook.cluster.member.releases import BEFORE_LEVELS
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node import service as service_module
-from raftbook.cluster.node.service import ENCODED_AT_ONCE, NodeService
+from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.node.submissions import ENCODED_AT_ONCE
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
 from raftbook.cluster.replication.network.messages import WallClock as WallClockMessage
 from raftbook.cluster.replication.storage.disk import FileDisk
@@ -115,7 +116,7 @@ def make_service(
 
 async def test_configured_instruments_come_before_orders_that_wait_already(tmp_path):
     service, _peers, failures = make_service(tmp_path, 1)
-    waiting = asyncio.ensure_future(service.submit([ORDER], wait_s=5.0))
+    waiting = asyncio.ensure_future(service.submissions.submit([ORDER], wait_s=5.0))
     await asyncio.sleep(0)
     service.start()
     (report,) = await waiting
@@ -139,7 +140,7 @@ async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, m
 
         monkeypatch.setattr(owner, name, noted)
     service.start()
-    await service.submit([ORDER], wait_s=5.0)
+    await service.submissions.submit([ORDER], wait_s=5.0)
     await service.stop()
     steps = [place for place, name in enumerate(done) if name == "step"]
     assert steps
@@ -150,7 +151,9 @@ async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, m
 async def test_a_large_request_is_taken_whole_and_others_come_in_while_it_is_encoded(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
     orders = [ORDER._replace(client_order_id=f"order-{number}") for number in range(4 * ENCODED_AT_ONCE)]
-    large, small = await asyncio.gather(service.submit(orders, wait_s=0.0), service.submit([ORDER], wait_s=0.0))
+    large, small = await asyncio.gather(
+        service.submissions.submit(orders, wait_s=0.0), service.submissions.submit([ORDER], wait_s=0.0)
+    )
     assert [report.sequence for report in small] == [1]
     assert [report.sequence for report in large] == list(range(2, 2 + len(orders)))
     await service.stop()
@@ -160,7 +163,7 @@ async def test_a_full_intake_does_not_keep_a_new_leader_from_adding_them(tmp_pat
     service, _peers, failures = make_service(
         tmp_path, 1, intake_max_items=1, account_max_items=1, max_commands_per_request=1
     )
-    waiting = asyncio.ensure_future(service.submit([ORDER], wait_s=5.0))
+    waiting = asyncio.ensure_future(service.submissions.submit([ORDER], wait_s=5.0))
     await asyncio.sleep(0)
     service.start()
     (report,) = await waiting
@@ -230,7 +233,7 @@ async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full
     service._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
     await service.wait_joined(timeout_s=5.0)
     with pytest.raises(StorageFullError):
-        await service.submit([ORDER], wait_s=0.0)
+        await service.submissions.submit([ORDER], wait_s=0.0)
     await service.stop()
 
 
@@ -240,7 +243,7 @@ async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path):
     began_at = service.clock()
     await asyncio.wait_for(service.wait_joined(timeout_s=0.1), 60)
     assert 0.1 <= service.clock() - began_at < service_module.FIND_LEADER_S
-    (report,) = await service.submit([ORDER], wait_s=0.0)
+    (report,) = await service.submissions.submit([ORDER], wait_s=0.0)
     assert report.execution is None
     await service.stop()
 
@@ -260,7 +263,7 @@ async def test_a_leader_goes_by_the_clocks_of_its_peers_and_says_that_its_own_is
     (told,) = [entry for entry in logs if entry["event"] == "clock is wrong"]
     assert (told["clock_of"], round(told["ahead_s"])) == ("n1", 3600)
     assert round(service.status().clock_ahead_s) == 3600
-    assert [round(peer.clock_ahead_s) for peer in service.cluster()] == [3600, 0, 0]
+    assert [round(peer.clock_ahead_s) for peer in service.cluster.statuses()] == [3600, 0, 0]
     samples = {
         (sample.name, sample.labels.get("clock_of")): sample.value
         for metric in service.collect_metrics()
@@ -277,16 +280,16 @@ async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(
     service, _peers, _failures = make_service(tmp_path, 1, wall_clock_ns=clock)
     clock.ahead_ns = 3_600_000_000_000
     service.start()
-    await service.submit([ORDER], wait_s=5.0)
+    await service.submissions.submit([ORDER], wait_s=5.0)
     clock.ahead_ns = 0
     with capture_logs() as logs:
-        (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
+        (report,) = await service.submissions.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
         await until(lambda: logs)
     assert report.execution is not None
     assert report.execution.accepted
     assert [entry["event"] for entry in logs] == ["log time is ahead of the clocks, since a wrong clock took it along"]
     assert round(service.status().log_time_ahead_s, -1) == 3600
-    await service.barrier(timeout_s=5.0)
+    await service.submissions.barrier(timeout_s=5.0)
     await service.stop()
 
 
@@ -297,7 +300,7 @@ async def test_an_idle_node_sleeps(tmp_path, monkeypatch):
     step = service._member.step
     monkeypatch.setattr(service._member, "step", lambda: steps.append(None) or step())
     service.start()
-    await service.submit([ORDER], wait_s=5.0)
+    await service.submissions.submit([ORDER], wait_s=5.0)
     await asyncio.sleep(0.1)
     steps.clear()
     await asyncio.sleep(1.0)
@@ -309,21 +312,21 @@ async def test_an_idle_node_sleeps(tmp_path, monkeypatch):
 async def test_a_stall_of_an_idle_node_is_measured_from_its_beginning(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 1)
     service.start()
-    await service.submit([ORDER], wait_s=5.0)
+    await service.submissions.submit([ORDER], wait_s=5.0)
     for _ in range(5):
         await asyncio.sleep(0.1)
         assert service.state.exchange.instruments
         asyncio.get_running_loop().stand_still(0.5)  # As a request that reads a large book.
         await asyncio.sleep(0.001)
         assert service.status().longest_stall_ms >= 480
-        service._stalls.longest_s = 0.0
+        service._timers.stalls.longest_s = 0.0
     await service.stop()
 
 
 async def test_nothing_is_taken_on_a_full_disk_not_even_in_the_first_moment(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 1, storage_reserve_bytes=1 << 40)
     with pytest.raises(StorageFullError, match="storage_reserve_bytes"):
-        await service.submit([ORDER], wait_s=0.0)
+        await service.submissions.submit([ORDER], wait_s=0.0)
     await service.stop()
 
 
@@ -332,7 +335,7 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
     with small_file_system(tmp_path, 8 << 20):
         service, _peers, failures = make_service(tmp_path / "n1", 1)
         service.start()
-        await service.submit([ORDER], wait_s=5.0)
+        await service.submissions.submit([ORDER], wait_s=5.0)
         disk = service._folder.disk
         assert disk.reserve_bytes() == 1 << 20
         service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
@@ -345,7 +348,7 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
 
         ballast.unlink()
         await until(lambda: not service.status().storage_full)
-        (report,) = await service.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
+        (report,) = await service.submissions.submit([ORDER._replace(client_order_id="later")], wait_s=5.0)
         assert report.execution is not None
         assert disk.reserve_bytes() == 1 << 20
         assert not failures
@@ -356,18 +359,18 @@ async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
     service, _peers, failures = make_service(tmp_path, 1)
     service._member.releases["n2"] = BEFORE_LEVELS  # So the cluster begins at level 1.
     service.start()
-    await service.submit([Tick()], wait_s=5.0)
+    await service.submissions.submit([Tick()], wait_s=5.0)
     node = AddNode("n9", "127.0.0.1:7109", "127.0.0.1:8109")
     with pytest.raises(NotEnabledError, match=r"has feature level 1, but this command needs 2; .* cluster upgrade"):
-        await service.submit([ORDER, node], wait_s=5.0)
+        await service.submissions.submit([ORDER, node], wait_s=5.0)
     with pytest.raises(NotEnabledError, match=r"level 1, but this client_order_id needs 2; .* cluster upgrade"):
-        await service.submit([ORDER, ORDER._replace(client_order_id="a/b")], wait_s=5.0)
+        await service.submissions.submit([ORDER, ORDER._replace(client_order_id="a/b")], wait_s=5.0)
     with pytest.raises(NotEnabledError, match=f"does not know feature level {NEWEST_LEVEL + 1};"):
-        await service.submit([RaiseLevel(NEWEST_LEVEL + 1)], wait_s=5.0)
+        await service.submissions.submit([RaiseLevel(NEWEST_LEVEL + 1)], wait_s=5.0)
     assert service.state.exchange.orders() == []
-    (raised,) = await service.submit([RaiseLevel(2)], wait_s=5.0)
+    (raised,) = await service.submissions.submit([RaiseLevel(2)], wait_s=5.0)
     await until(lambda: service.state.exchange.nodes)
-    (added,) = await service.submit([node], wait_s=5.0)
+    (added,) = await service.submissions.submit([node], wait_s=5.0)
     assert raised.execution.accepted
     assert added.execution.accepted
     assert not failures
@@ -378,7 +381,7 @@ async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_s
     """Its disk was replaced: it has founded a new cluster, while the old one lives on."""
     service, peers, failures = make_service(tmp_path, 1)
     service.start()
-    await service.submit([ORDER], wait_s=5.0)
+    await service.submissions.submit([ORDER], wait_s=5.0)
     service.on_connected("n2", Hello(PROTOCOL_VERSION, "test", "n2", 1, fresh=True, epoch=1))
     service.on_message("n2", NodeReport(0, "observer", None, 0, 0, 0, 0, "", ready=False, storage_full=False))
     assert not failures, "it is new, and waits to be added"
@@ -402,7 +405,7 @@ async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, mo
         await service.stop()
     (lonely,) = [entry for entry in logs if entry["event"] == "this node finds no leader"]
     assert lonely["voters"] == ("n1", "n2")
-    assert not service.reaches_majority
+    assert not service.cluster.reaches_majority
     assert not failures
 
 

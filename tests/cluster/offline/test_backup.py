@@ -95,11 +95,13 @@ def test_all_is_synced_before_the_manifest_gets_its_name(node, target, monkeypat
 
 async def test_a_running_node_is_copied_with_its_history(tmp_path):
     async with single_node(tmp_path, snapshot_entries=5, log_retain_entries=2) as service:
-        await service.submit([ACME], wait_s=10)
+        await service.submissions.submit([ACME], wait_s=10)
         for number in range(12):
-            (report,) = await service.submit([order(str(number), (Side.BUY, Side.SELL)[number % 2])], wait_s=10)
+            (report,) = await service.submissions.submit(
+                [order(str(number), (Side.BUY, Side.SELL)[number % 2])], wait_s=10
+            )
         while not any((tmp_path / "n1").glob("snapshot-*[0-9]")):  # A snapshot waits for the history.
-            await service.submit([ACME], wait_s=10)
+            await service.submissions.submit([ACME], wait_s=10)
         checked = create_backup(tmp_path / "n1", tmp_path / "copy", "test", "n1").checked
         assert checked.log_index >= report.execution.log_index
         assert checked.digest == service.state.digest_at(checked.log_index)

@@ -125,11 +125,13 @@ class TestWhileItIsWritten:
 
     async def test_a_running_node_s_folder_is_what_the_node_says(self, tmp_path):
         async with single_node(tmp_path, snapshot_entries=10, log_retain_entries=5) as service:
-            await service.submit([AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))], wait_s=10)
+            await service.submissions.submit([AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))], wait_s=10)
             for number in range(60):
                 side = Side.BUY if number % 2 else Side.SELL
                 terms = (side, OrderType.LIMIT, TimeInForce.GTC, Number(100, 0), Number(1 + number % 3, 0))
-                (report,) = await service.submit([NewOrder("ACME", "alice", str(number), *terms)], wait_s=10)
+                (report,) = await service.submissions.submit(
+                    [NewOrder("ACME", "alice", str(number), *terms)], wait_s=10
+                )
                 assert report.execution.accepted
                 with StoredNode.open(tmp_path) as node:
                     state = node.replay().finish()

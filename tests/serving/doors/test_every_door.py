@@ -43,12 +43,14 @@ def command(**fields):
 async def node_with(config, *commands):
     service = MemoryNode(config)
     for one in (*(command(**fields) for fields in MONEY), *commands):
-        await service.submit([one], wait_s=1)
+        await service.submissions.submit([one], wait_s=1)
     return service
 
 
 async def buy_behind_the_doors(service, numbers) -> None:
-    await service.submit([command(op="new", **ORDER, client_order_id=f"a{number}") for number in numbers], wait_s=1)
+    await service.submissions.submit(
+        [command(op="new", **ORDER, client_order_id=f"a{number}") for number in numbers], wait_s=1
+    )
 
 
 def orders_of(service) -> int:
@@ -74,13 +76,15 @@ def enter(request):
 async def test_an_order_is_entered_once_and_a_refusal_is_told(enter):
     async with enter() as (service, door):
         assert (await door.buy(), orders_of(service)) == (ACCEPTED, 1)
-        await service.submit([command(op="set_account_status", account="alice", status="blocked")], wait_s=1)
+        await service.submissions.submit(
+            [command(op="set_account_status", account="alice", status="blocked")], wait_s=1
+        )
         assert (await door.buy(), orders_of(service)) == (REFUSED, 0)
 
 
 async def test_a_revoked_key_enters_nothing(enter):
     async with enter() as (service, door):
-        await service.submit([RevokeKey(ALICE.key_id)], wait_s=1)
+        await service.submissions.submit([RevokeKey(ALICE.key_id)], wait_s=1)
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 

@@ -99,11 +99,11 @@ async def test_a_node_passes_over_the_events_once_and_forgets_the_result_with_th
     shorten_reports(service)
     service.execute(parse_command("instrument ACME price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"))
     sell_many(service)
-    (report,) = await service.submit([parse_command("bob cancel_all")], wait_s=1)
-    (again,) = await service.submission(report.origin, report.sequence, 1, wait_s=0)
+    (report,) = await service.submissions.submit([parse_command("bob cancel_all")], wait_s=1)
+    (again,) = await service.submissions.submission(report.origin, report.sequence, 1, wait_s=0)
     assert again.execution.result.events is report.execution.result.events
     sell_many(service, "later")
-    assert service._publisher._long == {}
+    assert service.submissions._publisher._long == {}
 
 
 async def test_a_client_of_binance_gets_all_canceled_orders_but_only_the_first_fills():

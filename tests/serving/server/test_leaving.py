@@ -172,8 +172,10 @@ async def test_what_a_client_had_sent_before_it_knew_is_answered():
 
 async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
     service = MemoryNode()
-    await service.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
-    await service.submit([command_from_fields("new", order(f"b{number}")) for number in range(2_000)], wait_s=1.0)
+    await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
+    await service.submissions.submit(
+        [command_from_fields("new", order(f"b{number}")) for number in range(2_000)], wait_s=1.0
+    )
     async with serving(service) as (server, listener):
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
         async with open_deaf_stream(url_of(listener)) as stream:

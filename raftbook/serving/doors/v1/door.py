@@ -72,7 +72,7 @@ def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
         *relay.routes,
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
-    routes = [*endpoints, stream.route, *page_routes(lambda: service.nodes.api_addresses)]
+    routes = [*endpoints, stream.route, *page_routes(lambda: service.cluster.nodes.api_addresses)]
     return door_with(routes, partial(with_node_headers, service, service.config.cluster.name))
 
 

@@ -30,7 +30,9 @@ ALICE = ("alice", "RAFTBOOK")
 
 def create(node: MemoryNode, *accounts: str) -> None:
     for account in accounts:
-        node.enter_for_session(account, [(SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)])
+        node.submissions.enter_for_session(
+            account, [(SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)]
+        )
     node.cluster_nodes.run()
 
 
@@ -86,11 +88,11 @@ async def test_what_happens_between_the_check_and_the_command_is_not_lost():
 
         async def after(meanwhile, call) -> str:
             def enter(*arguments):
-                del node.enter_for_session
+                del node.submissions.enter_for_session
                 meanwhile()
-                return node.enter_for_session(*arguments)
+                return node.submissions.enter_for_session(*arguments)
 
-            node.enter_for_session = enter
+            node.submissions.enter_for_session = enter
             problem = await refusal(call)
             return f"{problem.code}: {problem.detail}"
 
@@ -99,7 +101,7 @@ async def test_what_happens_between_the_check_and_the_command_is_not_lost():
         assert told.startswith("reports_at_risk: the session has changed")
         logon = SessionLogon("buy", None, SessionType.DROP_COPY, 2, node.origin, 0)
         reset = admin.reset_fix_session("buy", "RAFTBOOK-DC")
-        assert await after(lambda: node.enter_for_session("buy", [(logon, None)]), reset) == told
+        assert await after(lambda: node.submissions.enter_for_session("buy", [(logon, None)]), reset) == told
         (listed,) = await admin.fix_sessions()
         assert (listed["node"], listed["waiting_reports"]) == ("n1", 1)
 
@@ -111,7 +113,7 @@ async def test_a_client_that_keeps_its_old_numbers_loses_no_report_and_repeats_n
         venue.order(Side.SELL, 100, 1)
         await admin.reset_fix_session(*ALICE, accept_report_loss=True)
         late = SessionLogon("alice", None, SessionType.TRADING, 2, venue.node.origin, 0)  # It has not seen the reset.
-        venue.node.enter_for_session("alice", [(late, None)])
+        venue.node.submissions.enter_for_session("alice", [(late, None)])
         venue.node.cluster_nodes.run()
         assert (await admin.fix_sessions())[0]["node"] is None
         (logout,) = await (await log_on(venue, 5)).ask()

@@ -218,7 +218,7 @@ async def test_a_request_does_not_overtake_a_batch_of_its_client():
     async with Venue() as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.stall()
-        await node.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1")
+        await node.submissions.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1")
         client.send(BUY.format("a"))
         await asyncio.sleep(0.5)
         node.resume()

@@ -180,7 +180,7 @@ class ClusterHandlers(Handlers):
     async def invitation(self, _: Request, query: Query) -> HttpAnswer:
         """What a machine needs to join the cluster: a free id, a configuration and the CA's certificate."""
         log_index = await settle_read(self._desk, query)
-        return HttpAnswer(asdict(invitation(self._service.config, self._service.nodes)), log_index)
+        return HttpAnswer(asdict(invitation(self._service.config, self._service.cluster.nodes)), log_index)
 
     @read_endpoint(
         "/v1/cluster/nodes/{node_id}/certificate",
@@ -200,7 +200,7 @@ class ClusterHandlers(Handlers):
         hosts = query["hosts"].split(",") if "hosts" in query else []
         if hosts:
             caller_of(request.scope).check_role(Role.ADMIN)  # A join token must not choose the public name.
-        config, nodes = self._service.config, self._service.nodes
+        config, nodes = self._service.config, self._service.cluster.nodes
         node_id = request.path_params["node_id"]
         if not config.security.ca_key_file:
             detail = "this node does not have the CA's key; ask a node with ca_key_file in its configuration"
@@ -219,7 +219,7 @@ class ClusterHandlers(Handlers):
 
 def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
     """The answer to GET /v1/cluster."""
-    peers = service.cluster()
+    peers = service.cluster.statuses()
     committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
     nodes = [
         {
@@ -237,11 +237,11 @@ def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
         "name": service.config.cluster.name,
         "id": service.cluster_id,
         "leader": service.status().leader,
-        "quorum": service.reaches_majority,
+        "quorum": service.cluster.reaches_majority,
         "feature_level": feature_level_of(service.state),
         "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
-        "voters": service.voters,
-        **({"next_vote": service.next_vote} if service.next_vote else {}),
+        "voters": service.cluster.voters,
+        **({"next_vote": service.cluster.next_vote} if service.cluster.next_vote else {}),
         **_conflicts(service),
         **({"fix_sessions": sessions} if count or service.config.fix.enabled else {}),
         **({} if sees_all else {"digests_hidden": True}),
@@ -250,4 +250,4 @@ def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
 
 
 def _conflicts(service: Node) -> dict[str, object]:
-    return {"kept_out": dict(service.kept_out), "different_settings": dict(service.different_settings)}
+    return {"kept_out": dict(service.cluster.kept_out), "different_settings": dict(service.cluster.different_settings)}

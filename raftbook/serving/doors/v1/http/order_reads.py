@@ -117,7 +117,9 @@ class OrderReadHandlers(Handlers):
             malformed("count", f"{count} is more than this node returns at a time; ask for at most {most}")
         if count > SMALL_READING:
             await self._desk.slices.turn()
-        reports = await self._reads.submission(query["origin"], query["sequence"], count, wait_s=query["wait_s"])
+        reports = await self._reads.submissions.submission(
+            query["origin"], query["sequence"], count, wait_s=query["wait_s"]
+        )
         caller = caller_of(request.scope)
         for report in reports:
             if report.execution is not None and not is_own(report.execution, caller):

@@ -53,7 +53,7 @@ class Relay:
     async def _by_voter(self, path: str, handler: Handler, request: Request, query: Query) -> Response:
         if query["voter"] in (None, self._service.node_id):
             return await _signed(handler, request, query)
-        if query["voter"] not in self._service.nodes.ids:
+        if query["voter"] not in self._service.cluster.nodes.ids:
             detail = f"the cluster has no node {query['voter']}; GET /v1/voters lists the voters"
             raise ProblemError(404, "unknown_node", detail)
         text = urlencode({name: value for name, value in query.given.items() if name != VOTER.name})

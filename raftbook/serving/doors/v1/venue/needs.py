@@ -90,7 +90,7 @@ class NeedHandlers(Handlers):
         return Condition(
             node_id=status.node_id,
             is_ready=status.ready,
-            missing_peers=[peer for peer in service.nodes.peers if peer not in status.connected_peers],
+            missing_peers=[peer for peer in service.cluster.nodes.peers if peer not in status.connected_peers],
             free_bytes=None if status.storage_full else status.storage_free_bytes or None,
             reserve_bytes=service.config.limits.storage_reserve_bytes,
             certificate_expires_at=None if tls is None else tls.expires_at,

@@ -29,11 +29,14 @@ class Market(MemoryNode):
         super().__init__()
         self.sizes = []
         self.before = lambda: None
+        submit = self.submissions.submit
 
-    async def submit(self, commands, *, wait_s, batch_of=None):
-        self.before()
-        self.sizes.append(len(commands))
-        return await super().submit(commands, wait_s=wait_s, batch_of=batch_of)
+        async def noted(commands, *, wait_s, batch_of=None):
+            self.before()
+            self.sizes.append(len(commands))
+            return await submit(commands, wait_s=wait_s, batch_of=batch_of)
+
+        self.submissions.submit = noted
 
 
 @pytest.fixture
@@ -159,7 +162,7 @@ async def test_a_cancel_on_disconnect_follows_it_however_long_that_takes(venue, 
         await alice.post("/v1/commands", json=BATCH, params=PENDING)
     await asyncio.sleep(100)
     venue.service.resume()
-    await venue.service.settle(timeout_s=1)
+    await venue.service.submissions.settle(timeout_s=1)
     assert [one.status.label for one in venue.service.state.exchange.orders(open_only=False)] == ["canceled"] * ORDERS
 
 
@@ -176,14 +179,16 @@ async def test_a_follower_passes_it_on_in_order_although_it_loses_its_leader_for
     leader.execute(command_from_fields("add_instrument", ACME))
     follower = leader.cluster_nodes["n2"]
     leader.disconnect("n2")
-    await follower.submit([command_from_fields("new", order(f"a{n}")) for n in range(ORDERS)], wait_s=0, batch_of="me")
+    await follower.submissions.submit(
+        [command_from_fields("new", order(f"a{n}")) for n in range(ORDERS)], wait_s=0, batch_of="me"
+    )
     leader.cluster_nodes.run()
     follower.connect()
     leader.wait(leader.config.raft.heartbeat_s)
-    await follower.settle(timeout_s=1)
+    await follower.submissions.settle(timeout_s=1)
 
     assert [one.client_order_id for one in leader.state.exchange.orders()] == [f"a{n}" for n in range(ORDERS)]
-    assert not follower.has_batch_of("me")
+    assert not follower.submissions.has_batch_of("me")
 
 
 async def test_of_batches_that_arrive_together_only_one_overdraws_the_key():

@@ -92,7 +92,7 @@ async def test_the_first_fault_of_a_node_is_an_increase():
     name = 'raftbook_http_requests_total{"method": "GET", "route": "/v1/book/{symbol}", "status": "500"}'
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
         assert (await samples(http))[name] == 0
-        service.wait_applied = "which nobody can call"
+        service.submissions.wait_applied = "which nobody can call"
         assert (await http.get("/v1/book/ACME?at_least=99")).status_code == 500
         assert (await samples(http))[name] == 1
 
@@ -100,7 +100,7 @@ async def test_the_first_fault_of_a_node_is_an_increase():
 async def test_only_a_key_for_all_accounts_sees_what_they_have_together(service):
     of_all = key_of(Role.READ, "reader03")
     commands = [command_from_fields(command["op"], command) for command in MONEY]
-    await service.submit([*commands, creation_of(READER), creation_of(of_all, "*")], wait_s=10)
+    await service.submissions.submit([*commands, creation_of(READER), creation_of(of_all, "*")], wait_s=10)
     service.config = msgspec.structs.replace(service.config, security=SecurityConfig(require_keys=True))
     transport = httpx.ASGITransport(NodeApp(service))
     deposited = []

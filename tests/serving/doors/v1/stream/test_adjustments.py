@@ -45,7 +45,7 @@ async def test_an_account_hears_its_own_lines_also_after_a_resume(market):
         before = (await subscribe(stream, "orders", account="alice"))["sequence"]
         await market.submit(last_trade_back(market))
         corrected = await stream.hear()
-        await market.service.submit([CorrectTrade(99, "No such trade")], wait_s=1)
+        await market.service.submissions.submit([CorrectTrade(99, "No such trade")], wait_s=1)
         await market.submit(DIVIDEND)
         paid = await stream.hear()
         assert corrected["events"] == paid["events"] == []
@@ -84,7 +84,7 @@ async def test_a_corrected_result_reaches_the_market(market, channel):
 
 async def test_the_report_of_an_adjustment_is_not_shown_to_those_whom_it_concerns(market):
     commands = [last_trade_back(market), DIVIDEND, CorrectTrade(99, "No such trade")]
-    for report in await market.service.submit(commands, wait_s=1):
+    for report in await market.service.submissions.submit(commands, wait_s=1):
         for key in (ADMIN, ALICE, ALICES_READER):
             async with market.client(key) as client:
                 response = await client.get(f"/v1/submissions/{report.origin}/{report.sequence}")

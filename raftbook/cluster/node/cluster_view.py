@@ -1,0 +1,162 @@
+"""What a node knows of its cluster: which nodes belong to it, where they are, and how they stand."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from structlog import get_logger
+
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.config.shared_settings import DURABILITY
+from raftbook.cluster.member.member import HeardReport, Member
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.known_nodes import KeptNodes, KnownNodes, known_nodes
+from raftbook.cluster.node.status import PeerStatus, peer_status
+from raftbook.cluster.replication.membership import is_majority
+from raftbook.cluster.replication.network.messages import Binding, PeerNetwork
+from raftbook.cluster.replication.network.settings import differences
+from raftbook.vocabulary.commands import FIRST_LEVELS, AddNode
+from raftbook.vocabulary.records import NodeRecord
+
+_log: Final = get_logger()
+
+
+class ClusterView:
+    """It owns the list of nodes: it tells the transport of changes, and keeps the list for the next start."""
+
+    def __init__(
+        self,
+        *,
+        config: Config,
+        node_id: str,
+        folder: StorageFolder,
+        kept_nodes: KeptNodes,
+        member: Member,
+        transport: PeerNetwork,
+        clock: Callable[[], float],
+        on_disk_thread: Callable[[Callable[[], None]], None],
+    ) -> None:
+        self._config = config
+        self._node_id = node_id
+        self._folder = folder
+        self._kept_nodes = kept_nodes
+        self._member = member
+        self._transport = transport
+        self._clock = clock
+        self._on_disk_thread = on_disk_thread
+        self._table: Mapping[str, NodeRecord] | None = None
+        """The nodes in the exchange, or those that were kept, of which `_nodes` was made."""
+        self._cluster: tuple[Binding | None, tuple[str, ...]] = (None, ())
+        """The binding and the voters, of which it was made too."""
+        self._nodes: KnownNodes
+        self._connected_nodes: KnownNodes | None = None
+        """The nodes with whose addresses the transport works, if they are not the founders in the configuration."""
+
+    @property
+    def nodes(self) -> KnownNodes:
+        """The nodes of the cluster. The same object as long as nothing changes."""
+        table = self._kept_nodes.newest(self._member.state)
+        cluster = (self._folder.binding, self._member.raft.voters)
+        if table is not self._table or cluster != self._cluster:
+            self._table, self._cluster = table, cluster
+            self._nodes = known_nodes(self._config, self._node_id, table, *cluster)
+        return self._nodes
+
+    @property
+    def feature_level(self) -> int:
+        """That of the cluster, as far as this node knows.
+
+        After a restart, its log may not be applied yet. But if it has named nodes, the level is at least the first one
+        that has them.
+        """
+        level = self._member.state.exchange.feature_level
+        return max(level, FIRST_LEVELS[AddNode]) if self._kept_nodes.nodes else level
+
+    @property
+    def kept_out(self) -> Mapping[str, str]:
+        """The nodes that this one has refused lately, or that have refused it, each with the reason."""
+        return self._transport.kept_out
+
+    @property
+    def different_settings(self) -> dict[str, dict[str, str]]:
+        """The shared settings that differ among this node and those connected to it, each with its value by node."""
+        settings = {node_id: dict(values) for node_id, values in self._transport.settings.items()}
+        for node_id in settings.keys() - self._member.raft.voters:
+            settings[node_id].pop(DURABILITY, None)
+        return differences(settings)
+
+    @property
+    def voters(self) -> tuple[str, ...]:
+        """The newest list of voters that this node knows to be committed."""
+        return self._member.raft.electorate.committed_voters
+
+    @property
+    def reaches_majority(self) -> bool:
+        """Of the nodes that vote, by this node's log: after a restart, it may hold voters that nothing else names."""
+        return is_majority(self._member.raft.voters, {self._node_id, *self._transport.connected})
+
+    def statuses(self) -> list[PeerStatus]:
+        """What is known of this node and of those that it connects to. An observer does not tell of other observers."""
+        now = self._clock()
+        heard = {**self._member.heard, self._node_id: HeardReport(self._member.own_report(), now)}
+        reachable = {self._node_id, *self._transport.connected}
+        ahead_s, releases = self._member.clocks_ahead_s, self._member.releases
+        return [
+            peer_status(
+                node,
+                heard.get(node.node_id),
+                node.node_id in reachable,
+                now,
+                ahead_s.get(node.node_id),
+                releases.get(node.node_id),
+            )
+            for node in self.nodes.members
+            if node.node_id == self._node_id or node.node_id in self.nodes.peers
+        ]
+
+    @property
+    def next_vote(self) -> str:
+        """What this leader waits for before it gives a node its vote, or takes it; empty if it waits for nothing."""
+        return self._member.proposer.next_voters.reason
+
+    def connect_to_peers(self) -> None:
+        """As soon as the log names them, or where there is no log yet: the founders know each other already.
+
+        After a restart, the log may need voters that the configuration does not name before any of it is applied.
+        """
+        nodes = self.nodes
+        own = self._config.node(self._node_id)
+        needs_others = not nodes.ids.issuperset(self._member.raft.voters)
+        if nodes is not self._connected_nodes and (self._table or own.joins or needs_others):
+            self._connected_nodes = nodes
+            self._transport.set_peers(nodes.peers)
+            self.keep_nodes()
+
+    def warn_if_alone(self) -> None:
+        """Says what may help if the node has found no leader."""
+        status, own = self._member.status, self._config.node(self._node_id)
+        if status.leader is not None:
+            return
+        if status.last_index:
+            _log.warning(
+                "this node finds no leader",
+                voters=self._member.raft.voters,
+                fix="start most of these nodes; if they run, ask them with `raftbook cluster status` whether this node "
+                "was removed",
+            )
+        elif own.joins:
+            _log.warning(
+                "this node waits until it is added to the cluster",
+                fix=f"run `raftbook cluster add-node {own.id} --peer-address {own.peer_address} --api-address "
+                f"{own.api_address}`",
+            )
+
+    def keep_nodes(self) -> None:
+        """For the next start, if the exchange has others than those that are kept."""
+        state = self._member.state
+        table = self._kept_nodes.newest(state)
+        if table is state.exchange.nodes and table != self._kept_nodes.nodes:
+            self._kept_nodes = KeptNodes(state.index, table)
+            self._on_disk_thread(partial(self._kept_nodes.write, self._folder.disk))

@@ -1,0 +1,209 @@
+"""What clients enter at a node: it goes into the intake, and they wait here for its reports."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from mypy_extensions import mypyc_attr
+
+from raftbook.cluster.config.cluster import Config
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.releases import check_level
+from raftbook.cluster.node.cluster_view import ClusterView
+from raftbook.cluster.node.event_log import log_answered, log_refused, log_taken
+from raftbook.cluster.node.measurements import Measurements
+from raftbook.cluster.node.publisher import Publisher
+from raftbook.cluster.node.timers import POLL_S
+from raftbook.errors import BusyError, NoQuorumError, NotHeldError, RaftbookError
+from raftbook.vocabulary.commands import Command, SessionStep, Tick
+from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
+
+ENCODED_AT_ONCE: Final = 500
+"""Of the commands of a large request: others have their turn after each 2 ms."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Submissions:
+    """It owns the latest reports, and those who wait for one. It calls `on_taken` when the intake has more."""
+
+    def __init__(
+        self,
+        config: Config,
+        member: Member,
+        cluster: ClusterView,
+        measurements: Measurements,
+        clock: Callable[[], float],
+        on_taken: Callable[[], None],
+    ) -> None:
+        self._member = member
+        self._cluster = cluster
+        self._measurements = measurements
+        self._clock = clock
+        self._on_taken = on_taken
+        # While the last command of a full request waits, each node's origin may have as many executed as that request.
+        most_at_once = config.limits.max_commands_per_request * len(config.nodes)
+        self._publisher = Publisher(max(config.limits.reports_kept, most_at_once))
+
+    # Entering.
+
+    def check_level(self, command: Command) -> None:
+        """Raises NotEnabledError if the cluster's feature level is too low for the command.
+
+        As long as the log is empty, the level is unknown, and only `submit` refuses the command.
+        """
+        exchange = self._member.state.exchange
+        if exchange.watermarks:
+            check_level(command, exchange.feature_level)
+
+    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
+        """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
+
+        With the name of a client as `batch_of`, later commands may overtake them (batch_queue.py).
+        """
+        began_at = self._clock()
+        encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
+        for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
+            await asyncio.sleep(0)
+            encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
+        first_sequence = self._take(commands, encoded, batch_of)
+        reports = await self.submission(self._origin_of(batch_of), first_sequence, len(commands), wait_s=wait_s)
+        took_s = self._clock() - began_at
+        log_answered(reports, took_s)
+        if reports[-1].execution is not None:
+            self._measurements.submit_to_report_s.observe(took_s, len(reports))
+        return reports
+
+    def _origin_of(self, batch_of: str | None) -> str:
+        return self._member.origin if batch_of is None else self._member.batches.origin
+
+    def has_batch_of(self, client: str) -> bool:
+        """Whether a batch of this client is not executed yet, so that a new command would overtake it."""
+        return client in self._member.batches.last_of
+
+    async def wait_for_batch_of(self, client: str, *, timeout_s: float) -> None:
+        """Returns when the batches that this client has now are executed. Raises BusyError after `timeout_s`."""
+        if not await self._wait_for_batches(self._member.batches.last_of.get(client, 0), timeout_s):
+            raise BusyError(
+                f"an earlier batch of this client was not executed within {timeout_s:g} s, and later commands must "
+                "wait for it; nothing was taken, so try again"
+            )
+
+    async def _wait_for_batches(self, last_sequence: int, timeout_s: float) -> bool:
+        """Returns whether they were executed up to this sequence in time."""
+        origin = self._member.batches.origin
+        if last_sequence <= self._member.state.exchange.watermarks.get(origin, 0):
+            return True
+        return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
+
+    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
+        """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
+        later, with the reports of those that are executed at a time; see `Publisher.listen`.
+        """
+        began_at = self._clock()
+        first_sequence = self._take(commands, self._member.encoded(commands))
+
+        def reported(reports: Sequence[Report]) -> None:
+            took_s = self._clock() - began_at
+            log_answered(reports, took_s)
+            self._measurements.submit_to_report_s.observe(took_s, len(reports))
+            on_reports(reports)
+
+        self._publisher.listen(self._member.origin, first_sequence, len(commands), reported)
+        return first_sequence
+
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
+        """Takes all commands or none, and returns the sequence of the first. The session reads results in the state."""
+        requests = [request for _, request in steps if request is not None]
+        return self._take(requests, self._member.encoded_for_session(account, steps))
+
+    def stop_waiting(self, first_sequence: int) -> None:
+        """Nobody waits any more for the reports of the `enter` that returned this sequence."""
+        self._publisher.stop_listening(self._member.origin, first_sequence)
+
+    def _take(
+        self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]], batch_of: str | None = None
+    ) -> int:
+        try:
+            first_sequence = self._member.submit_encoded(encoded, batch_of)
+        except RaftbookError as error:
+            log_refused(commands, error)
+            raise
+        log_taken(self._origin_of(batch_of), first_sequence, commands)
+        self._on_taken()
+        return first_sequence
+
+    # Waiting.
+
+    async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
+        """As `Publisher.wait_for_reports`. NotHeldError also if nobody made such a submission."""
+        self._check_was_made(origin, first_sequence + count - 1)
+        return await self._publisher.wait_for_reports(
+            origin,
+            first_sequence,
+            count,
+            watermark=lambda: self._member.state.exchange.watermarks.get(origin, 0),
+            wait_s=wait_s,
+        )
+
+    def _check_was_made(self, origin: str, last_sequence: int) -> None:
+        """What nobody entered is never answered, so nobody should wait for it.
+
+        Of other origins this node knows only what has come here, so their later sequences may be on their way.
+        """
+        for own in (self._member.intake, self._member.batches.waiting):
+            if origin == own.origin and last_sequence > (last := own.last_sequence):
+                raise NotHeldError(
+                    f"{origin} has made {last} submissions so far; number {last_sequence} does not exist yet"
+                )
+        if origin != self._member.origin and origin.partition(".")[0] not in self._cluster.nodes.ids:
+            raise NotHeldError(f"{origin} is not an origin of this cluster; copy it from the report of the submission")
+
+    async def wait_applied(self, index: int, *, timeout_s: float) -> None:
+        """Returns when the log is applied up to `index`; NotReadyError after `timeout_s`."""
+        await self._publisher.wait_for_index(index, applied_index=self._member.raft.applied_index, timeout_s=timeout_s)
+
+    async def barrier(self, *, timeout_s: float) -> None:
+        """Returns when all that was ordered before the call is applied here: a tick goes through the log.
+
+        The tick also follows all that this node has taken, so it waits for large batches.
+
+        Raises:
+            NoQuorumError: it did not get through in `timeout_s`.
+            StorageFullError: as in `submit`.
+        """
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + timeout_s
+        is_done = await self._wait_for_batches(self._member.batches.waiting.last_sequence, timeout_s)
+        if not is_done and self._member.raft.leader:
+            raise NoQuorumError(
+                f"no linearizable read within {timeout_s:g} s: this node has taken a large batch that is not executed "
+                "yet; try again, or ask another node"
+            )
+        if not is_done or (await self.submit([Tick()], wait_s=deadline - loop.time()))[0].execution is None:
+            leader = self._member.raft.leader
+            reason = f"leader {leader} did not confirm it" if leader else "there is no leader"
+            raise NoQuorumError(
+                f"no linearizable read within {timeout_s:g} s: {reason}; check that a majority of the nodes is running"
+            )
+
+    async def settle(self, *, timeout_s: float) -> None:
+        """Returns when all that was entered here is executed, or after `timeout_s`; when nothing more can be."""
+        deadline = self._clock() + timeout_s
+        intakes = (self._member.intake, self._member.batches.waiting)
+        while any(one.holds_own for one in intakes) and self._clock() < deadline:  # noqa: ASYNC110 (no event tells it)
+            await asyncio.sleep(POLL_S)
+
+    # What the log has done.
+
+    def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        self._publisher.executed(result, watermarks)
+        self._measurements.entry_submissions.observe(len(result))
+
+    def applied(self, index: int) -> None:
+        self._publisher.applied(index)
+
+    def restored(self, watermarks: Mapping[str, int]) -> None:
+        self._publisher.restored(watermarks)
