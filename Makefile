@@ -15,7 +15,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-slow soak lint types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-system test-campaigns test-slow soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	test-deploy fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: $(VENV)/ready
@@ -49,7 +49,10 @@ $(VENV)/collected: $(VENV)/ready
 	$(BIN)/python -m pytest --collect-only --quiet --quiet > $@.log || { cat $@.log; exit 1; }
 	@touch $@
 
-lint: $(VENV)/ready
+lint: style
+	$(BIN)/python hatch_build.py --check
+
+style: $(VENV)/ready
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/python tools/generate.py --check

@@ -3,6 +3,7 @@
     pip install .       compiles if there is a C compiler; else it installs the Python modules as they are
     pip install -e .    never compiles
     make compiled       compiles into this checkout, which then runs the extension modules and not the sources
+    make lint           only asks mypyc whether it takes the sources
 
 RAFTBOOK_COMPILED=1 fails where it cannot compile, and RAFTBOOK_COMPILED=0 does not compile. `pip install -v .` says
 what was done.
@@ -27,126 +28,8 @@ from typing import Any, Final
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-COMPILED: Final = (
-    "raftbook/vocabulary",
-    "raftbook/engine",
-    "raftbook/tape/blocks.py",
-    "raftbook/tape/mirror.py",
-    "raftbook/state_machine.py",
-    "raftbook/cluster/intake.py",
-    "raftbook/market_data/minutes.py",
-    "raftbook/records/history/money/sums.py",
-    "raftbook/records/history/postings.py",
-    "raftbook/records/history/selection.py",
-    # An order's way in and its report's way out.
-    "raftbook/formats/binary",
-    "raftbook/serving/doors/v1/stream/binary.py",
-    "raftbook/formats/json/commands.py",
-    "raftbook/formats/json/fields.py",
-    "raftbook/formats/json/form_reader.py",
-    "raftbook/formats/json/numbers.py",
-    "raftbook/formats/json/pieces.py",
-    "raftbook/formats/json/report_text.py",
-    "raftbook/formats/json/shapes.py",
-    "raftbook/formats/json/views.py",
-    "raftbook/security/rate_limits.py",
-    "raftbook/serving/doors/v1/reading/body.py",
-    "raftbook/serving/desk/caller.py",
-    "raftbook/serving/desk/disclosure.py",
-    "raftbook/serving/desk/entry.py",
-    "raftbook/serving/desk/feeds/outlet.py",
-    "raftbook/serving/doors/v1/stream/requests.py",
-    "raftbook/serving/desk/request.py",
-    "raftbook/serving/doors/v1/stream/answers.py",
-    "raftbook/serving/server/formats/frames.py",
-    "raftbook/serving/server/client_frames.py",
-    "raftbook/cluster/node/publisher.py",
-    # The same over HTTP, and for Binance's clients.
-    "raftbook/serving/server/formats/bodies.py",
-    "raftbook/serving/server/formats/headers.py",
-    "raftbook/serving/server/formats/media_types.py",
-    "raftbook/serving/server/request_head.py",
-    "raftbook/queries/orders.py",
-    "raftbook/queries/venue.py",
-    "raftbook/serving/doors/callers.py",
-    "raftbook/serving/doors/binance/common/backend.py",
-    "raftbook/serving/doors/binance/common/calls.py",
-    "raftbook/serving/doors/binance/common/keys.py",
-    "raftbook/serving/doors/binance/common/order_text.py",
-    "raftbook/serving/doors/binance/common/market_shapes.py",
-    "raftbook/serving/doors/binance/common/rate_limits.py",
-    "raftbook/serving/doors/binance/common/shapes.py",
-    "raftbook/serving/doors/binance/handlers/new_orders.py",
-    "raftbook/serving/doors/binance/handlers/orders.py",
-    "raftbook/serving/doors/binance/http_api.py",
-    "raftbook/serving/doors/binance/ws_requests.py",
-    # The same over FIX.
-    "raftbook/formats/fix/codec.py",
-    "raftbook/formats/fix/kinds.py",
-    "raftbook/formats/fix/orders.py",
-    "raftbook/formats/fix/tags.py",
-    "raftbook/queries/kept_session.py",
-    "raftbook/serving/doors/fix/protocol/executions.py",
-    "raftbook/serving/doors/fix/protocol/logged.py",
-    "raftbook/serving/doors/fix/protocol/numbers.py",
-    "raftbook/serving/doors/fix/protocol/reports.py",
-    "raftbook/serving/doors/fix/protocol/requests.py",
-    "raftbook/serving/doors/fix/protocol/session.py",
-    "raftbook/serving/doors/fix/protocol/steps.py",
-    # What decides about each entry of the log. The simulator runs it compiled too.
-    "raftbook/cluster/member/clocks.py",
-    "raftbook/cluster/member/cluster_identity.py",
-    "raftbook/cluster/member/gossip.py",
-    "raftbook/cluster/member/lone_writes.py",
-    "raftbook/cluster/member/member.py",
-    "raftbook/cluster/member/proposer.py",
-    "raftbook/cluster/member/replica.py",
-    "raftbook/cluster/member/room.py",
-    "raftbook/cluster/replication/commit_notices.py",
-    "raftbook/cluster/replication/journal.py",
-    "raftbook/cluster/replication/network/frames.py",
-    "raftbook/cluster/replication/outbox.py",
-    "raftbook/cluster/replication/raft_core.py",
-    "raftbook/cluster/replication/raft_node.py",
-    "raftbook/cluster/replication/applier.py",
-    "raftbook/cluster/replication/sync_watch.py",
-    "raftbook/cluster/replication/electorate.py",
-    "raftbook/cluster/replication/follower_side.py",
-    "raftbook/cluster/replication/leader_side.py",
-    "raftbook/cluster/replication/voter_side.py",
-    "raftbook/cluster/replication/replicator.py",
-    "raftbook/cluster/replication/sequencer.py",
-    "raftbook/cluster/replication/storage/log_records.py",
-    "raftbook/cluster/replication/storage/log_segments.py",
-    "raftbook/cluster/replication/storage/write_ahead_log.py",
-    # What a node does once for each entry. It counts when orders come one at a time.
-    "raftbook/records/feed/feed.py",
-    "raftbook/cluster/node/event_log.py",
-    "raftbook/cluster/node/feed_keeper.py",
-    "raftbook/cluster/node/log_writer.py",
-    "raftbook/cluster/node/measurements.py",
-    "raftbook/cluster/node/pulse.py",
-    "raftbook/cluster/node/service.py",
-    "raftbook/cluster/node/cluster_view.py",
-    "raftbook/cluster/node/submissions.py",
-    "raftbook/cluster/node/timers.py",
-    "raftbook/cluster/replication/guard.py",
-    "raftbook/cluster/replication/network/peer_connection.py",
-    "raftbook/cluster/replication/network/transport.py",
-)
-"""Folders, whose modules are all compiled, and files. They become one library, in which calls are those of C."""
-
-INTERPRETED: Final = (
-    "raftbook/vocabulary/commands.py",
-    "raftbook/vocabulary/events.py",
-    "raftbook/vocabulary/fields.py",
-    "raftbook/vocabulary/layouts.py",
-    "raftbook/vocabulary/records.py",
-    "raftbook/vocabulary/snapshot_rows.py",
-    "raftbook/vocabulary/turns.py",
-)
-"""The modules among them that stay Python. Most are declarations: their types are read at run time, and mypyc drops the
-options of msgspec's structs. `turns` lets other threads run, which only Python code does."""
+MARK: Final = "# Compiled with mypyc.\n"
+"""The first line of each file to compile. They become one library, in which calls are those of C."""
 
 HOT: Final = ("event_bytes", "event_writer", "exchange", "order", "order_commands", "recorder", "request")
 """The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
@@ -177,18 +60,23 @@ C_OPTIONS: Final = (
 
 def sources(root: Path) -> list[str]:
     """The files to compile, relative to `root`."""
-    files: list[Path] = []
-    for name in COMPILED:
-        path = root / name
-        files += sorted(path.rglob("*.py")) if path.is_dir() else [path]
-    names = [str(file.relative_to(root)) for file in files]
-    return [name for name in names if name not in INTERPRETED]
+    files = sorted((root / "raftbook").rglob("*.py"))
+    return [str(file.relative_to(root)) for file in files if file.read_text(encoding="utf-8").startswith(MARK)]
+
+
+def translate(root: Path, folder: str) -> list[Any]:
+    """Writes the C files into `folder`, and returns their extensions. It exits if mypyc refuses a source."""
+    from mypyc.build import mypycify  # noqa: PLC0415 (installed only where something is compiled)
+
+    os.chdir(root)
+    # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
+    options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
+    return mypycify([*TYPES, *sources(root)], target_dir=folder, **options)
 
 
 def build(root: Path, folder: Path) -> list[Path]:
     """Compile into `folder`, and return the extension modules there. Takes some minutes."""
     # Imported here: they are installed only where something is compiled.
-    from mypyc.build import mypycify  # noqa: PLC0415
     from setuptools import Distribution  # type: ignore[import-untyped]  # noqa: PLC0415
     from setuptools.command.build_ext import build_ext  # type: ignore[import-untyped]  # noqa: PLC0415
 
@@ -216,16 +104,13 @@ def build(root: Path, folder: Path) -> list[Path]:
             self.compiler.compile = compile_in_parallel
             super().build_extensions()
 
-    os.chdir(root)
     os.environ["CC"] = compiler = find_compiler() or "cc"
     # clang is slower than gcc, and its slowest steps gain little here. gcc's -Og would cost a node 4 %.
     quick, unoptimized = ["-mllvm", "-fast-isel", "-Xclang", "-disable-lifetime-markers"], "optnone"
     if not _can_compile(shlex.join([*shlex.split(compiler), *quick])):  # Only clang has these options.
         quick, unoptimized = [], 'optimize("O0")'
     with TemporaryDirectory() as temporary:
-        # Level 2 for all takes half as long again to compile, and a cluster is no faster with it.
-        options: dict[str, Any] = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": "raftbook"}
-        library, *shims = mypycify([*TYPES, *sources(root)], target_dir=temporary, **options)
+        library, *shims = translate(root, temporary)
         declarations = Path(temporary, _DECLARATIONS)
         text, count = _UNOPTIMIZED.subn(f"extern __attribute__(({unoptimized})) ", declarations.read_text())
         assert count > len(shims), "mypyc names its functions differently"
@@ -363,6 +248,9 @@ class CompiledHook(BuildHookInterface[Any]):
         return ""
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and sys.argv[1] == "--check":
+    with TemporaryDirectory() as unused:
+        translate(Path(__file__).resolve().parent, unused)
+elif __name__ == "__main__":
     for module in build(Path(__file__).resolve().parent, Path(sys.argv[1]).resolve()):
         print(module)  # noqa: T201 (says what was built)

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The state machine: raw entries of the ordered log in, their results out.
 
 It wraps the exchange with what makes replicas comparable: the codec, the digest chain, the blocks of the tape and the

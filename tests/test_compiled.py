@@ -21,14 +21,23 @@ from raftbook.engine import is_compiled
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 SOURCES = hatch_build.sources(PROJECT_ROOT)
 
+DECLARATIONS = {"commands", "events", "fields", "layouts", "records", "snapshot_rows"}
+"""Their types are read at run time, and mypyc drops the options of msgspec's structs."""
+
 CONSUMERS = {"all", "any", "dict", "list", "max", "min", "next", "set", "sorted", "sum", "tuple", "join"}
 
 
 def test_the_engine_and_all_that_stands_between_it_and_the_log_is_compiled():
     modules = [*PROJECT_ROOT.glob("raftbook/engine/**/*.py"), *PROJECT_ROOT.glob("raftbook/vocabulary/*.py")]
-    assert {str(module.relative_to(PROJECT_ROOT)) for module in modules} <= {*SOURCES, *hatch_build.INTERPRETED}
+    plain = {module.stem for module in modules if str(module.relative_to(PROJECT_ROOT)) not in SOURCES}
+    assert plain == {*DECLARATIONS, "turns"}, f"begin the file with {hatch_build.MARK!r}"
     assert "raftbook/state_machine.py" in SOURCES
-    assert all((PROJECT_ROOT / source).is_file() for source in SOURCES)
+
+
+def test_a_mark_that_the_build_would_overlook_is_found():
+    files = [*PROJECT_ROOT.glob("raftbook/**/*.py"), *PROJECT_ROOT.glob("cli/**/*.py")]
+    marked = [file for file in files if re.search(r"(?im)^# *compiled with mypyc\W*$", file.read_text())]
+    assert sorted(str(file.relative_to(PROJECT_ROOT)) for file in marked) == sorted(SOURCES)
 
 
 @pytest.mark.parametrize("source", SOURCES)

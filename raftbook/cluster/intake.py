@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The intake: submissions that a node knows and that the log does not hold yet. A state-based CRDT.
 
 Every submission has a *dot* (origin, sequence): the origin names one start of one node, the sequence counts that

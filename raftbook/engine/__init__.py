@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The matching engine: a pure function from an ordered log of commands to events. SEMANTICS.md says what it does.
 
     an entry of the log ──▶ Exchange (exchange.py) ──▶ executions, whose events are bytes until somebody reads them

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Adjustments: corrections of trades and settlements, and dividends (SEMANTICS.md, rules 65 to 68).
 
 Nothing is rewritten. Each command leads to a plan: a record, and movements of money. A plan is carried out whole, or

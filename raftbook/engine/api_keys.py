@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What becomes of each command about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The end of a contract: `settle` fixes its price, and the entries from then on pay its holders."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Controls of accounts: the kill switch (`blocked`), the dead man's switch (`cancel_after`), and limits.
 
 Both switches cancel all orders of an account, in every instrument and whatever its trading status.

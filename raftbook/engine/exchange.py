@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The exchange: the whole replicated state, and the one way in which it changes.
 
 `Exchange.execute` takes the next entry of the ordered log, and returns the result of each of its submissions. It is a

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The commands that add assets, and that change balances without a trade.
 
 The balances of an asset and the collateral of its contracts always add up to `came_in`: its deposits minus its

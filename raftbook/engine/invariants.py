@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The invariants of the state, checked all through the tests and after a snapshot is restored.
 
 Each failure is an AssertionError that names the broken invariant. The checks raise it themselves and use no

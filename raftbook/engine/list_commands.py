@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What becomes of a `new_list`: recognize, judge, carry out. Its orders are accepted together, or not at all.
 
 A list is recognized and checked like an order (order_commands.py), up to its symbol. Then come its shape, each of its

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The invariants of money: balances, what orders hold, and the positions and the collateral of contracts."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The nodes of the cluster, and what becomes of each command about them.
 
 The exchange keeps the nodes, so that all of them know each other, but no rule of matching uses them.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What becomes of each command about orders: recognize, judge, carry out.
 
 A command is judged in this order, and the first refusal names the reason:

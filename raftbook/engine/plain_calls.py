@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The arguments of plain calls, such as `Exchange.limit`, as the current command.
 
 These functions set the fields that request.py would read from the bytes of the same command. They raise TypeError or

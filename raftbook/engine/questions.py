@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Questions with several answers. Each answer is a contract from 0 to 1, and their results add up to 1.
 
 An instrument names its question, so a question has no state of its own.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Schedules: what the clock does to an instrument.
 
 The next step of an instrument follows from its schedule, its status, its book and the time. It is planned anew after

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The commands of FIX sessions. A node makes them for its clients, and the leader for the nodes that have failed.
 
 A command names the connection that it is for. If the session has another one by now, the command does nothing. This

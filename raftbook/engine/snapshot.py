@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Snapshots: the whole state of an exchange as plain values, and back.
 
 A snapshot is nested lists of integers, strings, booleans and None. Closed orders and the reports of sessions

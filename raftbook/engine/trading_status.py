@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Commands about instruments: they add one, change its fees, limits or status, end its auction, or clear its book."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Adds trades up to candles of a minute, or of a second. Pure."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What the connection of a FIX session reads of the state. It is compiled, since each request and report asks it."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Questions about single orders and lists. It is compiled, since each cancel of a Binance client asks some of them.
 
 The exchange remembers all live orders, and those that ended last.

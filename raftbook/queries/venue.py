@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Questions about the venue as a whole. It is compiled, since each order of a Binance client asks some of them."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Limits how often each client may send requests: token buckets, one for each name, in a bounded table.
 
 A bucket is one number, the moment at which it will be full again (the virtual time of the generic cell rate algorithm,

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The hashes over the tape. Each second of it is a block, and the blocks are the leaves of an RFC 6962 tree."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The mirror: books that follow the tape, with the engine's own book and matching, and without money.
 
 Each trade arrives as an `ioc` order for just that trade. The mirror's journal writes a tape too, and it must be the

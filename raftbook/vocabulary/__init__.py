@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What clients can ask, what the exchange keeps and what it reports, and the bytes of all three.
 
     types.py, commands.py, records.py, events.py       the values

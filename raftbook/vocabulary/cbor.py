@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The pieces of canonical CBOR, and a decoder that interprets no tag."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The numbers that stand for words in the log, in snapshots and in events. They are part of what is stored: a number
 never changes its meaning.
 

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Encodes and decodes a command: canonical CBOR of `[1, type, field, …]`. The types of the fields say how (fields.py).
 
 Fields that were added later stand after `not_after`. They are left out if none of them is set (FIELD_COUNTS), so

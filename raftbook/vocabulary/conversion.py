@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Makes commands from named values, and converts entries and commands to the declared types of their fields.
 
 `new_order` and its like are the constructors for compiled code. Their keywords cost nothing there, while those of a

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Entries of the ordered log: a timestamp and runs of encoded commands, whose bytes stay as they are.
 
 entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]

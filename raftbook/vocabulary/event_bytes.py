@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Events as bytes. The digest chain covers these bytes, and reports, feeds and JSON are made from them.
 
 The engine writes each event once, while it happens, as a MessagePack array of its fields. The form is canonical:

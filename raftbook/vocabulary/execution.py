@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The results of a log entry and of its submissions. They are bytes until somebody reads them."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Snapshots: any plain data, with version and digest around it."""
 
 from __future__ import annotations

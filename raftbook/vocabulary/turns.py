@@ -1,7 +1,7 @@
 """Lets other threads run during work that takes seconds.
 
 Python switches between threads by itself. Compiled code does so only when it calls Python. Therefore this file is never
-compiled (hatch_build.INTERPRETED). Without it, a compiled node stood still for 3 s while it restored a million orders.
+compiled. Without it, a compiled node stood still for 3 s while it restored a million orders.
 """
 
 from __future__ import annotations

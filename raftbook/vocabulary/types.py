@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Enums, exact decimal numbers and the limits of fields.
 
 The log holds the number of an enum's member. The numbers never change (codes.py). JSON has the member's `label`.

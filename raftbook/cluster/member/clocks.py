@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What time the cluster agrees on: pure decisions over what the members say of their wall clocks.
 
 Log time is what the leader writes into its entries, and it never goes back. A leader that trusted its own clock would

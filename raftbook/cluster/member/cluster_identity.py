@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The cluster of a member, and which of its peers belong to another. replication/network/binding.py has the rules."""
 
 from __future__ import annotations

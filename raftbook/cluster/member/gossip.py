@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """How submissions travel to the leader: which part of the intake to send to whom, as a pure decision.
 
 The direct way is enough almost always: whatever a node's intake holds goes to the leader at once. What is not

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who writes a batch of the log: the node's loop, or the thread beside it. A pure decision.
 
 A lone order makes a small batch. To hand it to the thread and back takes about as long as a fast disk needs to sync it.

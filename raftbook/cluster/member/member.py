@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """One member put together: ordered log, intake, gossip, sequencer and replicated state, without any I/O.
 
 Whoever drives it

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a member puts into the log while it leads: commands, empty entries, the founding, and lists of voters."""
 
 from __future__ import annotations

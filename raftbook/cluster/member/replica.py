@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The replicated state on this node, as the ordered log feeds it."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who has room on its disk, and what follows from it: pure decisions over what the members say of themselves.
 
 | who is full | what happens |

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a node knows of its cluster: which nodes belong to it, where they are, and how they stand."""
 
 from __future__ import annotations

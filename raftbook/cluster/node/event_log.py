@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a node writes to its log about leaders, clocks and submissions."""
 
 from __future__ import annotations

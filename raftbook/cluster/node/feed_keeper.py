@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The feed on a node: it follows the replicated state, and tells those who deliver it when there is something new.
 
 Listeners hear of an execution in the second turn of the loop after it. Those who wait for their reports continue in

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Writes and syncs the write-ahead log: in a thread, or on the loop where member/lone_writes.py says so.
 
 It writes one batch at a time. Whatever waits meanwhile is the next batch, so the disk sets the pace and batches grow

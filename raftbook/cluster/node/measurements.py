@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a node counts and times of itself, for Prometheus: plain integers on the way, everything else when it is asked.
 
 Names and units: https://prometheus.io/docs/practices/naming/. All belongs to the node's loop, so nothing is locked.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who waits for what: submitters for their reports, readers for an index. Also the recent executions, to be asked for.
 
 Everything happens on the node's loop, and everything is bounded: of executions the newest `reports_kept` are held, and

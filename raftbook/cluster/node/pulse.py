@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a node does every few milliseconds while it works, and not at all while it is idle.
 
 While a node's loop stands still, nothing is answered and no heartbeat goes out: `StallMeter` knows for how long.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A node put together: its member, the parts around it (cluster/README.md), and the loop that drives them.
 
 One asyncio loop runs all of it, and `_step` is its heartbeat: whenever something arrived, was synced or is due, the

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What clients enter at a node: it goes into the intake, and they wait here for its reports."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The timers of a node's loop. Each also measures how late it came, and none calls anything after `stop`."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Gives committed entries to the replicated state, a slice of time at once."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """When a leader tells the other voters that entries are committed. A pure decision.
 
 Every append says how far the log is committed. So while entries follow each other closely, a notice waits a moment for

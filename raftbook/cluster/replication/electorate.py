@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who votes by a member's log, who else gets the log, and which of them are connected."""
 
 from __future__ import annotations

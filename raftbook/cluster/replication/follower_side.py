@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A member as a follower: it takes a leader's entries and snapshots, as far as guard.py lets them through."""
 
 from __future__ import annotations

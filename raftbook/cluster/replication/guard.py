@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What of a leader's message may reach PySyncObj's core: pure decisions over the log as it stands.
 
 The core (0.3.17) believes too much. It truncates its log after every append, also where nothing is in conflict; it

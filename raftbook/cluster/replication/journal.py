@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The log as the Raft core sees it: in memory for reading, written to the write-ahead log.
 
 Invariants:

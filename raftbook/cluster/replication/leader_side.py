@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A member as the leader: it appends entries, sends them, tells what is committed, and hands leadership over."""
 
 from __future__ import annotations

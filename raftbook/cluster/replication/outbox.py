@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Messages that may leave only after the disk has what they promise.
 
 Acknowledgements, votes and requests for votes are promises, which a member must keep after a loss of power. So each

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """PySyncObj's Raft core under plain names. Only this file and syncobj.py use its private ones."""
 
 from __future__ import annotations

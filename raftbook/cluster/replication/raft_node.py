@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """One member of the ordered log: messages in, messages out, committed entries applied.
 
 It does no I/O of its own and knows no event loop. Whoever drives it

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What the leader sends to each follower, and what the answers mean.
 
 Takes the place of PySyncObj's sender, which copies the whole log for a follower that is far behind, goes back over

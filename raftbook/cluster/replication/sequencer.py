@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What waits in the intake becomes entries of the log: the leader's part, as a pure decision.
 
 The leader packs whatever waits whenever its disk is free and fewer than `max_in_flight` entries are under way. There is

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Notices a disk that hangs. A member with such a disk must not lead, since a commit needs the leader's own disk."""
 
 from __future__ import annotations

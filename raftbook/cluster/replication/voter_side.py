@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A member as a voter and a candidate: when it stands for election, and to whom it gives its vote.
 
 elections.py explains the rules: pre-votes, leader stickiness, and the standing of a member with an empty disk.

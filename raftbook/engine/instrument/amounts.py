@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What all checks share: a balance, a fee, whether an amount fits 64 bits, how it is written, and what a refusal is."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A schedule as a clock: local time, and the phases of each day.
 
 Times are log time in nanoseconds. *Local* times are seconds since 1 January 1970, 00:00 on the clock of the zone. They

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A contract: the positions of its accounts, what they hold, and the collateral that pays them in the end.
 
 Prices count from the floor. So a buyer's stake is the price, and a seller's is the width less the price. Amounts are in

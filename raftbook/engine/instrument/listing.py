@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """An instrument as its orders need it: its units, its assets and its fees."""
 
 from __future__ import annotations

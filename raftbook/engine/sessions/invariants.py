@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The invariants of sessions. As in engine/invariants.py, a failure is an AssertionError that names the invariant."""
 
 from __future__ import annotations

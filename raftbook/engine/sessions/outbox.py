@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The latest reports of a session, and the outgoing numbers that they had.
 
 Reports count from 1, and never begin anew. The node's own messages, such as heartbeats, share the outgoing numbers with

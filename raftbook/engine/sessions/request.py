@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The current SessionRequest. Its fields are read where they stand in the log entry.
 
 8f 01 18 66  session_id connection next_incoming command name  symbol … canceled_before

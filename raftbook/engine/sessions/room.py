@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """How many reports the sessions keep, and which of them go first. This is rule 41 of SEMANTICS.md from level 5 on.
 
 Three kinds of reports have a room each, so no kind takes the room of another:

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Sessions in a snapshot. vocabulary/snapshot_rows.py declares the shape, and invariants.py checks what is restored."""
 
 from __future__ import annotations

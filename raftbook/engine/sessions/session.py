@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """One session: its connection, its incoming number, and the names of its orders."""
 
 from __future__ import annotations

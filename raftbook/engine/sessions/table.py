@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """All sessions, and which of them gets which report.
 
 While there is a session, the journal tells this table of each event about an order. The table writes the report at

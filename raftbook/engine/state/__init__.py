@@ -1,1 +1,2 @@
+# Compiled with mypyc.
 """What the exchange keeps: books, orders and accounts; and the command and the events of the moment."""

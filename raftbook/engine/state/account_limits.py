@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The limits of accounts, and what each account has used (SEMANTICS.md, rules 58 to 60).
 
 A command runs to its end, so work is limited where it enters. One request pays for one order, and an account has only

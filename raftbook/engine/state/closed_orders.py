@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Closed orders: what the exchange still knows of orders that have ended.
 
 A client whose answer got lost sends its order again, and must get the same answer instead of a second execution (rule

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The journal: writes down what happens, as events.
 
 Every event gets the log index, the log time and, if it belongs to an instrument, the next number of that instrument's

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Which orders end at which moment of log time."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The price levels of one side in a B+ tree. Each branch has the total quantity of the levels under it.
 
 So the tree finds the level that a quantity reaches, without a walk through the levels before it. Branches are split

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """An order, its form in events and in snapshots, its list, the queue in which it waits, its group, and its account.
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.

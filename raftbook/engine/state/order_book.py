@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The order book of one instrument: who waits at which price, and in which order.
 
     OrderBook ── bids, asks: BookSide ── levels by rank: PriceLevel ── head ⇄ … ⇄ tail: Order

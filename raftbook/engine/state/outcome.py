@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a plain call of the exchange led to. Its events are bytes until somebody reads them."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Records what the market sees: the changes of a book's queues for the feeds, and the tape (rule 55)."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Refused new orders, remembered so that no late copy of one is accepted.
 
 A client sends an order again if its node failed or did not answer. Each copy is a submission of its own, and the log

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1)."""
 
 from __future__ import annotations

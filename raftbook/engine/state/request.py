@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The current command about an order. Its fields are read where they stand in the log entry, or set by a plain call.
 
     new order      8c 01 01  symbol account client_order_id side order_type time_in_force price quantity post_only

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The replicated state, as everything in the engine shares it."""
 
 from __future__ import annotations

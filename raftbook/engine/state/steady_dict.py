@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A dictionary that never pauses for long, however large it is.
 
 A dict copies all its items when it grows, and also after many have come and gone. With a million orders, that stops a

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What the exchange has to do without a command: the next step of each instrument, and paying settled contracts."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The stops of one side that trail. A new best price moves all of them, and touches none.
 
 Stops with the same best price form a group. A better last trade merges the groups that it passes, the smaller ones into

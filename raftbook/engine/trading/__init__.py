@@ -1,1 +1,2 @@
+# Compiled with mypyc.
 """How an order is checked, matched and paid for."""

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Call auctions: at which one price would the gathered orders trade, and the trades at it.
 
 The price is chosen in four steps, like those of Nasdaq (Equity 4, Rule 4752(d)(2)) and Xetra: the most can trade at it;

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """How orders end before they are filled, and what the end or the trade of an order does to the others of its list.
 
 At most one order of a list is in the book or arrives. So whoever goes through the book never loses an order here.

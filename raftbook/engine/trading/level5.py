@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The rules of feature level 5 that limit work while it is done (SEMANTICS.md, A1 to A4).
 
 Only old logs and snapshots need them, and clusters that are not upgraded yet. At that level, `registry.level5` is an

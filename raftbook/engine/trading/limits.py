@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """An instrument's limits: what it is, and what its venue allows in it.
 
 Percentages are integers in hundredths of a percent, and every comparison is exact.

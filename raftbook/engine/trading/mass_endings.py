@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Ends many orders: those of an account, a session or an instrument, and those that expire."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Matching: what an arriving order does to the book, from its arrival to its end or its rest.
 
 This is the one place where an order trades with the book (auction.py lets a whole book trade with itself). `arrive`

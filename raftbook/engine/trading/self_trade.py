@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Self-trade prevention: what happens instead of a trade between two orders of one account.
 
 The taker's mode decides. Nothing prints; every event names the order that prevented it. The modes are those of CME

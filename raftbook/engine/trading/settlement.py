@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Settlement: whether an order is paid for, what a market order would trade for an amount, and what a trade moves.
 
 This is for instruments that have assets. An order holds money while it waits, in the book or among the stops

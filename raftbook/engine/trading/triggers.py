@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Orders that wait for their turn: stops, and the exits of lists.
 
 A stop watches the last trade price. When a command is finished, the lists whose entries are filled join a queue. So do

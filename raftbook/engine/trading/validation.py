@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Validation: may this command be carried out, and what does it mean in the instrument's integer units?
 
 Each function returns the terms to carry out, or a `Refusal`, and changes nothing. The order of the checks is part of

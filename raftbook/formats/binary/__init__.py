@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Binary order entry: commands in the bytes of the log, and answers with the bytes of the engine's events.
 
     request   CBOR          [[id, wait_ms, h'command'], …]

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The messages of a node: `[[kind, …], …]` in MessagePack, since events are MessagePack already."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The messages of a client: `[[id, wait_ms, h'command'], …]` in CBOR."""
 
 from __future__ import annotations

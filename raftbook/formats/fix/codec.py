@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Finds messages in bytes, reads their fields, and writes messages.
 
 There is no dictionary: a field is checked when it is read. Text is Latin-1, so each byte is one character.

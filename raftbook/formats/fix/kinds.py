@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The values of MsgType (35) that raftbook reads or writes."""
 
 from __future__ import annotations

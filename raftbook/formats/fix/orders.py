@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The one translation of FIX: it makes a command of a request about orders. The door and the reader of logs call it.
 
 A field that is missing or badly formed raises FieldError. A request that is valid FIX, but cannot become a command,

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Reads commands from JSON: one object, the fields of one, or an instrument in one line of text.
 
 This checks names, types and ranges of fields (fields.py). The engine checks everything else.

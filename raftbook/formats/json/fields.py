@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Checks the values of commands in JSON, by the kinds of their fields (vocabulary/fields.py).
 
 The engine checks what needs its state, such as whether the symbol exists, and the rules of matching, such as that a

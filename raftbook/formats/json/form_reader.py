@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Makes a command from a decoded form: checks its values, and fills in defaults."""
 
 from __future__ import annotations

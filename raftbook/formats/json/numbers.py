@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Exact numbers: from the digits of JSON, never through a binary float, and back to decimal text.
 
 Exponents are allowed, since some programs write 0.00001 as 1e-05. NaN, infinities, a leading `+` or zero, and blanks

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Pieces of JSON text: numbers, texts, and what is remembered because it comes again."""
 
 from __future__ import annotations

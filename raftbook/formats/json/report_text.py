@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Events, orders and reports as JSON text, made from their bytes in one pass.
 
 The engine has written the bytes (vocabulary/event_bytes.py). shapes.py says how each field looks in JSON. Symbols,

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """How the fields of events, records and commands look in JSON. It follows from their types.
 
 For example, a `Price` is a decimal string and a `Side` is a word. Fields that are None or false are left out.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Events, orders, reports, trades, instruments, books and commands as JSON objects: plain dicts, ready for `dumps`.
 
 A field that does not apply is left out, such as the price of a market order.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The markets of one exchange with their latest updates, and the latest entries with their events.
 
 The number of events that are remembered is limited: if there are more, the oldest entry is forgotten, and its updates
@@ -106,7 +107,7 @@ class FeedEntry:
             if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
                 return True
         books, own = exchange.books, self.by_account.get(account, ())
-        corrected = (books[event.symbol] for event in own if isinstance(event, FillCorrection))
+        corrected = [books[event.symbol] for event in own if isinstance(event, FillCorrection)]
         return account in self.paid or any(book.listing.contract is not None for book in corrected)
 
 

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Notes in which blocks each account, symbol and order occurs. Pure.
 
 The notes are rows. A row has a name, and is a list of postings. A posting has 32 bits: a key, a class and the place of

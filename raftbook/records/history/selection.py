@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Finds the items among events, and reads the fields that the history needs of them. Pure.
 
 Bytes are read in two ways. Compiled, a walk from field to field takes a fifth of msgspec's time. Interpreted, it takes

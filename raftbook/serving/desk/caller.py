@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who sends a request, or has a connection, and what this caller may do."""
 
 from __future__ import annotations

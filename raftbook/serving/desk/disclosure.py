@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What a caller may see of a report.
 
 A report has everything that its command caused: also trades with orders of others, and the new states of those orders.

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """How commands enter a node, from any door.
 
     may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ own batch done? ──▶ key still valid? ──▶ intake

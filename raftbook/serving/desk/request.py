@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A command on its way through the desk, and back with its answer."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The caller of an HTTP request, or of a handshake."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Where a client's WebSocket frames begin and end (RFC 6455, section 5.2), and the plain ones among them. Pure.
 
 A busy client's read holds dozens of small frames, and the library's parser, a coroutine that serves every kind of

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Reads commands and events where their bytes stand, for code that has no time to make objects of them.
 
 cursor.py           the fields of an event or an order

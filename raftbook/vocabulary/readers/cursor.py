@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The cursor over events. With it, code outside the vocabulary reads single fields by their names.
 
     _PRICE: Final[i64] = place_of(Trade, "price")

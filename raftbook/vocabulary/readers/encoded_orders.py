@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Checks an order in the bytes of the log, so that it can enter the log without becoming an object.
 
 The checks follow from the declared fields (commands.py). They pass only what `decode_command` passes.

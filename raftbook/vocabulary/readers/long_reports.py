@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Shortens the report of a command with very many events. It decodes none of them."""
 
 from __future__ import annotations

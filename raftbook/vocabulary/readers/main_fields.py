@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Reads the main fields of trades and of events about orders, each event in one walk.
 
 The history reads every event in this way. With a Cursor, it would take about 5 % longer. New fields stand at the end of

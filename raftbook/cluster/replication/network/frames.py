@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Frames: how messages lie in the byte stream of a connection. Pure; transport.py does the I/O.
 
     size of the payload   4 bytes, big-endian

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """One TCP connection to a peer: its handshake, frames, bounds and timeouts.
 
     dialling end                        accepting end

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The peer network of a node: one TCP connection to every other node, for as long as the process runs.
 
 Of two nodes, the one with the smaller id dials, again and again for ever, and the other accepts: one connection for a

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Records of the write-ahead log: their bytes, and the state of a log that they add up to.
 
 A record (little-endian) is

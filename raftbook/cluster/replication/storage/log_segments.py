@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Segments of the write-ahead log: how one is begun, written and read back (write_ahead_log.py has the rules)."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The node's part of the ordered log, its term and its vote, on disk.
 
 The log is a chain of records (log_records.py has their bytes) in segments `log-<number>`:

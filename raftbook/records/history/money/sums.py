@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What many trades, transfers, payouts and adjustments have moved together, by account. Pure.
 
 A trade does not name its assets or its fee account, and the history has no instruments. So trades are added up by

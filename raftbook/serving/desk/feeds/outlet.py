@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The frames that wait to be written to one connection, and their limit."""
 
 from __future__ import annotations

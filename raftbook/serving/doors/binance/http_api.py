@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Requests over HTTP.
 
 Their parameters come from the query and from a form in the body. Many clients name another type than that of a form, or

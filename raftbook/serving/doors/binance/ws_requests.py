@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The open requests of one connection to /ws-api/v3: who signed them, and how they are answered.
 
 `order.place` and `order.cancel` take the desk's short way, without a task, a future or a timer. Every other request has

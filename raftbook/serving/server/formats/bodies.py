@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Reads the body of a request, up to a limit."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Messages as WebSocket frames (RFC 6455, section 5.2): JSON in text frames, CBOR in binary ones.
 
 A server's frames are not masked, so one frame does for every client that gets the same message.

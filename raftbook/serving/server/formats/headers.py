@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The header fields of a request. Starlette's class for them is slow. Names are in lower case."""
 
 from __future__ import annotations

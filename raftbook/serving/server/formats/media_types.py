@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The media types of request bodies and answers: JSON or CBOR, with the same fields."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What requests over HTTP and over WebSockets share."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What the declaration of a request consists of, and what its handler gets.
 
 Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true` as they were written, lists as JSON.

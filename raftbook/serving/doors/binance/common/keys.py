@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Who sends a signed request. It names the API key by its id, and its parameters are signed with the key's secret.
 
 A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client

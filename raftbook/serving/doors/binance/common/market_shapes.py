@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Instruments, books, trades, candles and tickers as Binance shows them."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The answers to new orders and cancels as JSON text, straight from the bytes that events have of an order.
 
 They are those of `shapes.placed_to_json` and `shapes.canceled_to_json`, which take much longer. Only *plain* orders

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Counts requests and orders, and shows their limits as Binance does."""
 
 from __future__ import annotations

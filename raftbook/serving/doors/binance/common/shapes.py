@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Orders, fills and commissions as Binance shows them. Prices and quantities are texts, as /v1 writes them."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """What the parameters of a new order mean: they become a command of the exchange."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """New orders and plain cancels: how they are entered and answered. /ws-api does these steps without a task."""
 
 from __future__ import annotations

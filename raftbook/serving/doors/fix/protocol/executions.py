@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Makes the ExecutionReports of orders from their bytes, in one pass. Nearly all messages are these.
 
 The engine has written the bytes (vocabulary/events.py: SessionReport, OrderState and Fill). The tags stand in the

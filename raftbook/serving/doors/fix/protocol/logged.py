@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """A trading or drop copy session. It is in the log, so its client can continue at any node.
 
     logged.log_on(logon, now)       # for each Logon that the session gives

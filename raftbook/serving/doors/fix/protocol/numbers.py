@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The outgoing numbers of a session that is in the log. engine/SEMANTICS.md has the rule of marks."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
 
 A message follows from the outbox, so every node makes the same one, also for a resend. Only a route that the log does

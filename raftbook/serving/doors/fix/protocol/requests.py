@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Makes a session's step or a refusal of a request about orders. formats/fix/orders.py says what the request means."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The rules of a FIX session, for one connection. Bytes and time go in, and bytes come out.
 
     session.receive(data)

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The commands that one connection puts into the log. They are executed in their order."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Strict reading of request bodies, in JSON or CBOR. Their size is checked first.
 
 CBOR becomes JSON, so that one set of checks is enough.

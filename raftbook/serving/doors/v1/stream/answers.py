@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """The answers to commands, as frames."""
 
 from __future__ import annotations

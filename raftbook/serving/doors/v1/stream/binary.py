@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Binary order entry on one connection (raftbook/formats/binary). The label of its commands is their id, an integer."""
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Strict reading of what a client sends on the stream. Each frame is one request. An error says what to send."""
 
 from __future__ import annotations
