@@ -31,7 +31,10 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 MARK: Final = "# Compiled with mypyc.\n"
 """The first line of each file to compile. They become one library, in which calls are those of C."""
 
-HOT: Final = ("event_bytes", "event_writer", "exchange", "order", "order_commands", "recorder", "request")
+HOT: Final = (
+    *("account", "event_bytes", "event_writer", "exchange", "order", "order_commands"),
+    *("price_level", "recorder", "request", "terms"),
+)
 """The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
 
 _SHIM_GROUPS: Final = 12

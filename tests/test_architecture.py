@@ -91,6 +91,10 @@ MODULES = modules()
 NAMES = {module.name for module in MODULES}
 
 
+POINTING_BACK = {(f"{ENGINE}.state.order", f"{ENGINE}.state.{name}") for name in ("account", "price_level")}
+"""An order points at the lists that it is in, so that it leaves them in O(1). It imports them only as types."""
+
+
 @cache
 def imports_of(tree: ast.Module) -> list[str]:
     """The full names of all modules that are imported, at the top, in functions and for type checking alike."""
@@ -156,6 +160,7 @@ def own_imports() -> list[tuple[str, str]]:
         for module in MODULES
         for imported in imports_of(module.tree)
         if imported in NAMES and imported not in ("raftbook", module.name) and module.name not in ENTRY_POINTS
+        if (module.name, imported) not in POINTING_BACK
     ]
 
 
@@ -247,7 +252,7 @@ def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
     upwards = [
         (name, above) for at, name in enumerate(names) for above in names[:at] if above in imports_of(trees[name])
     ]
-    assert upwards == []
+    assert set(upwards) == POINTING_BACK
 
 
 def test_every_unit_that_is_named_exists():

@@ -10,7 +10,8 @@ from cli.display.errors import WrongUsageError
 from cli.files.matcher import execute
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.listing import Fees
-from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of
+from raftbook.engine.state.order import Order, OrderList, order_of
+from raftbook.engine.state.terms import OrderRequest, number_in
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.formats.json import command_from_fields

@@ -6,7 +6,7 @@
 No clock, randomness, floats, I/O, logging, threads, or iteration over sets: whoever applies the same log has
 the same state and the same events, on any machine and in any year. Time is the timestamp in the log.
 
-Each file imports only files that stand below it:
+Each file imports only files that stand below it, but for two types that order.py names:
 
     exchange.py                 executes an entry: steps, expiries, commands, payouts, indications; and reads the state
     plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
@@ -57,7 +57,11 @@ Each file imports only files that stand below it:
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
     state/trail.py              the stops that trail, by their best price
-    state/order.py              one order, its list, the queue at its price, its group, and its account
+    state/price_level.py        the queue of the orders at one price
+    state/account.py            an account: its balances, and its live orders in groups
+    state/order.py              one order, and its list; it points at its queue and its account
+    state/terms.py              what a new order asks for
+    state/feature_level.py      the feature level
     state/level_tree.py         the order of the levels of a side, and the sums of their quantities
     state/recorder.py           the changes of queues for the feeds, and the records of the tape
     state/steady_dict.py        a dictionary that never pauses for long

@@ -103,25 +103,25 @@ def adjust(state: State, command: Adjustment) -> None:
         state.refuse(refusal.reason, refusal.detail, state.books.get(getattr(command, "symbol", None) or ""))
         return
     assert isinstance(plan, Plan)
-    journal, record = state.journal, plan.record
-    journal.changed(ADJUSTMENT_MADE, record, plan.is_duplicate)
+    writer, record = state.writer, plan.record
+    writer.changed(ADJUSTMENT_MADE, record, plan.is_duplicate)
     if plan.is_duplicate:
         return
     state.adjustments.add(record)
     for event, fill in plan.fills:
         assert isinstance(command, CorrectTrade)
-        journal.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
+        writer.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
     enter_prices(state, plan.prices)
     for (name, asset), units in plan.totals.items():
-        journal.note_long_work()
+        writer.note_long_work()
         balance = state.funds.balance(state.registry.account(name), asset)
         amount: int = balance.amount  # Compiled, its own type holds only 64 bits.
         balance.amount = amount + units
     if plan.contract is not None:
         _change_positions(plan, plan.contract)
     for movement in plan.movements:
-        journal.note_long_work()
-        journal.changed(
+        writer.note_long_work()
+        writer.changed(
             MONEY_MOVED,
             record.adjustment_id,
             movement.cause,
@@ -173,7 +173,7 @@ def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
             changes[name, asset] = changes.get((name, asset), 0) - more_held
     found: list[Shortfall] = []
     for (name, asset), change in changes.items():
-        state.journal.note_long_work()
+        state.writer.note_long_work()
         account = state.registry.accounts.get(name)
         balance = None if account is None else account.balances.get(asset)
         free: int = 0
@@ -196,7 +196,7 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
 
 
 def _record(state: State, adjustment_type: AdjustmentType, explanation: str | None) -> AdjustmentRecord:
-    return AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.journal.time, explanation)
+    return AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.writer.time, explanation)
 
 
 # --- Trades ----------------------------------------------------------------------------------------------------------
@@ -228,7 +228,7 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
     if known is not None:
         return Plan(known, is_duplicate=True)
     book = state.books.get(command.symbol or "")
-    last_trade_id: int = state.journal.last_trade_id
+    last_trade_id: int = state.writer.last_trade_id
     if book is None or book.last_trade == NONE or command.trade_id > last_trade_id or command.trade_log_index is None:
         return _NO_SUCH_TRADE
     if book.settlement_price is not None:
@@ -304,8 +304,8 @@ def _add_side(state: State, plan: Plan, book: OrderBook, command: CorrectTrade, 
     assert record.quantity is not None
     event = FillCorrection(
         EventKind.FILL_CORRECTED,
-        state.journal.log_index,
-        state.journal.time,
+        state.writer.log_index,
+        state.writer.time,
         record.adjustment_id,
         book.symbol,
         command.trade_id,
@@ -385,7 +385,7 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
         assert settlement is not None
         contract, price = settlement.contract, prices[symbol]
         assert contract is not None
-        if not contract.is_correctable(state.journal.time):
+        if not contract.is_correctable(state.writer.time):
             detail = (
                 "a result can be corrected for 30 days, if it was entered at feature level 6 or later; use transfers"
             )
@@ -393,7 +393,7 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
         if contract.holders:
             return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
         for account, quantity in contract.settled_positions:
-            state.journal.note_long_work()
+            state.writer.note_long_work()
             units = contract.value(quantity, price) - contract.value(quantity, contract.settlement_price or 0)
             plan.move(account, settlement.quote_asset, units, Cause.SETTLEMENT_CORRECTION, symbol)
     return plan
@@ -425,7 +425,7 @@ def _plan_of_dividend(state: State, command: PayDividend) -> Plan | Refusal:
     divisor = POWERS_OF_TEN[assets[command.asset].decimals + amount.decimals]
     plan, total = Plan(record), 0
     for name in sorted(state.registry.accounts):
-        state.journal.note_long_work()
+        state.writer.note_long_work()
         balance = state.registry.accounts[name].balances.get(command.asset)
         if balance is not None and name != command.from_account:
             owned: int = balance.amount

@@ -29,7 +29,7 @@ def fault_of_accounts(role: Role, accounts: tuple[str, ...]) -> str | None:
 
 def create_key(state: State, command: CreateKey) -> None:
     """O(1), and O(keys) where there are as many as there may be."""
-    keys, journal = state.api_keys, state.journal
+    keys, writer = state.api_keys, state.writer
     if command.key_id in keys.records or command.public_key in keys.key_ids:
         detail = "another key has this id or this public key; make a new key"
         state.refuse(Reason.KEY_EXISTS, detail)
@@ -46,23 +46,23 @@ def create_key(state: State, command: CreateKey) -> None:
             return
         keys.remove(first_revoked)
     key_id, name, role, accounts, public_key, _ = command
-    record = KeyRecord(key_id, name, role, accounts, public_key, journal.time)
+    record = KeyRecord(key_id, name, role, accounts, public_key, writer.time)
     keys.add(record)
-    journal.changed(KEY_CREATED, record)
+    writer.changed(KEY_CREATED, record)
 
 
 def revoke_key(state: State, command: RevokeKey) -> None:
     """To revoke a key again is no error, and changes nothing. O(1); O(keys) for an admin key."""
-    keys, journal = state.api_keys, state.journal
+    keys, writer = state.api_keys, state.writer
     record = keys.records.get(command.key_id)
     if record is None:
         state.refuse(Reason.UNKNOWN_KEY)
     elif record.revoked_at is not None:
-        journal.changed(KEY_REVOKED, record)
+        writer.changed(KEY_REVOKED, record)
     elif keys.is_last_admin(record):
         detail = "nobody could create keys any more; create another admin key first"
         state.refuse(Reason.LAST_ADMIN_KEY, detail)
     else:
-        record = record._replace(revoked_at=journal.time)
+        record = record._replace(revoked_at=writer.time)
         keys.add(record)
-        journal.changed(KEY_REVOKED, record)
+        writer.changed(KEY_REVOKED, record)

@@ -29,7 +29,7 @@ def settle(state: State, command: Settle) -> None:
     if isinstance(price, Refusal):
         state.refuse(price.reason, price.detail, book)
     elif book.settlement_price is not None:
-        state.journal.repeated_book_event(INSTRUMENT_SETTLED, book, price)
+        state.writer.repeated_book_event(INSTRUMENT_SETTLED, book, price)
     else:
         settle_at(state, book, price)
         if book.instrument.question is not None:
@@ -51,13 +51,13 @@ def settle_at(state: State, book: OrderBook, price: int) -> None:
         contract.settled_positions = [(one.account, one.quantity) for one in contract.holders if one.quantity != 0]
         contract.correctable_until = MAX_INTEGER  # An answer's 30 days begin when its question is settled.
     contract.settlement_price = price
-    state.journal.book_event(INSTRUMENT_SETTLED, book, price, False)
+    state.writer.book_event(INSTRUMENT_SETTLED, book, price, False)
 
 
 def keep_correctable(state: State, book: OrderBook) -> None:
     """The time begins in which the settlement can be corrected."""
     assert book.listing.contract is not None
-    time: int = state.journal.time
+    time: int = state.writer.time
     state.adjustments.keep_correctable(book.listing.contract, min(time + CORRECTABLE_NS, MAX_INTEGER), time)
 
 
@@ -112,7 +112,7 @@ def pay_holders(state: State) -> None:
             left -= 1
             position, amount = contract.pay_next(price)
             profit = capped(amount - position.paid)
-            state.journal.position_settled(listing, price + contract.floor, position, amount, profit)
+            state.writer.position_settled(listing, price + contract.floor, position, amount, profit)
         if not contract.holders:
             unpaid.popleft()
 

@@ -28,12 +28,12 @@ def set_account_status(state: State, command: SetAccountStatus) -> None:
 def set_account_limits(state: State, command: SetAccountLimits) -> None:
     limits, name = state.registry.limits, command.account
     limits.change(AccountLimits(name, command.max_open_orders, command.allowance))
-    state.journal.changed(ACCOUNT_LIMITS_CHANGED, name, limits.most_orders(name), limits.allowance(name))
+    state.writer.changed(ACCOUNT_LIMITS_CHANGED, name, limits.most_orders(name), limits.allowance(name))
 
 
 def cancel_after(state: State, command: CancelAfter) -> None:
     """O(log accounts)."""
-    time: int = state.journal.time
+    time: int = state.writer.time
     cancel_at = min(time + command.timeout_s * SECOND_NS, MAX_INTEGER) if command.timeout_s else None
     _change(state, state.account_record(command.account)._replace(cancel_at=cancel_at))
 
@@ -53,4 +53,4 @@ def _cancel_orders(state: State, account: str, reason: Reason) -> None:
 
 def _change(state: State, record: AccountRecord) -> None:
     state.keep_account(record)
-    state.journal.changed(ACCOUNT_CHANGED, record, None, None)
+    state.writer.changed(ACCOUNT_CHANGED, record, None, None)

@@ -46,8 +46,9 @@ from raftbook.engine.session_commands import execute_for_session, forget_idle_se
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.table import Sessions
 from raftbook.engine.snapshot import restore_into, take_snapshot
-from raftbook.engine.state.order import Order, Terms
+from raftbook.engine.state.order import Order
 from raftbook.engine.state.state import State
+from raftbook.engine.state.terms import Terms
 from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading.level5 import Level5, level5_of
 from raftbook.engine.trading.mass_endings import expire_orders
@@ -142,6 +143,7 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.outcome import Outcome
     from raftbook.vocabulary.commands import Entry
     from raftbook.vocabulary.events import Indication, OrderState
@@ -173,13 +175,13 @@ def _state_of(order: Order | bytes | None) -> OrderState | None:
 
 
 def _tick(state: State, _command: Tick) -> None:
-    state.journal.ticked()
+    state.writer.ticked()
 
 
 def _raise_level(state: Exchange, command: RaiseLevel) -> None:
     if command.level > NEWEST_LEVEL:
         raise LevelUnknownError(
-            f"entry {state.journal.log_index} of the log raises the feature level to {command.level}, but this release "
+            f"entry {state.writer.log_index} of the log raises the feature level to {command.level}, but this release "
             f"of raftbook knows only the levels up to {NEWEST_LEVEL}; install the release that the other nodes run"
         )
     level5 = level5_of(state)
@@ -187,8 +189,8 @@ def _raise_level(state: Exchange, command: RaiseLevel) -> None:
     state.sessions.measure_room(state)
     if level5 is not None and state.feature_level > WORK_LEVEL:
         level5.finish(state)
-    state.journal.changed(LEVEL_RAISED, state.feature_level)
-    state.rechecks_auctions = len(state.journal.auctions) > 0
+    state.writer.changed(LEVEL_RAISED, state.feature_level)
+    state.rechecks_auctions = len(state.writer.auctions) > 0
 
 
 _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
@@ -251,7 +253,7 @@ class Exchange(State):
     def _choose_rules(self) -> None:
         registry = self.registry
         if self.feature_level == WORK_LEVEL:
-            registry.level5 = level5 = level5_of(self) or Level5(self.books, registry, self.journal)
+            registry.level5 = level5 = level5_of(self) or Level5(self.books, registry, self.writer)
             level5.set_limits(self.work_limits)
         else:
             registry.level5, registry.most_looks = None, MAX_INTEGER
@@ -327,25 +329,25 @@ class Exchange(State):
         """Execute any command, such as a stop order or a Deposit. Its fields are converted or refused as in `apply`."""
         if not isinstance(command, Command):
             raise TypeError(f"command must be a command, such as a NewOrder, not {ascii(command)[:60]}")
-        self.journal.begin_call(0)
+        self.writer.begin_call(0)
         return self._end_call(self._execute_object(command))
 
     def advance_to(self, time: SupportsIndex) -> Outcome:
         """Set the time, in nanoseconds. It never goes back. The outcome has the events of steps and expiries."""
-        self.journal.begin_call(integer("time", time, self.journal.time))
+        self.writer.begin_call(integer("time", time, self.writer.time))
         self._expire()
         return self._end_call(None)
 
     def _call(self) -> Outcome:
         """Execute the command whose fields are set. The time stays the same, so nothing expires."""
-        self.journal.begin_call(0)
+        self.writer.begin_call(0)
         return self._end_call(self._execute(self.request.plain))
 
     def _end_call(self, order: Order | bytes | None) -> Outcome:
-        if self.timetable.is_used or self.journal.auctions:
+        if self.timetable.is_used or self.writer.auctions:
             self._after_commands()
         self._drop_idle_accounts()
-        return self.journal.end_call(order)
+        return self.writer.end_call(order)
 
     # Entries.
 
@@ -374,7 +376,7 @@ class Exchange(State):
                 for command in run.commands[first_new:]:
                     if self._must_cut():
                         break
-                    self.journal.end_command(self._execute_logged(command))
+                    self.writer.end_command(self._execute_logged(command))
                     count += 1
                 self._end_run(run.origin, executed, count)
         return self._conclude()
@@ -411,7 +413,7 @@ class Exchange(State):
         return self._conclude()
 
     def _begin(self, log_index: i64, timestamp: i64, is_divisible: bool) -> None:
-        self.journal.begin(log_index, timestamp)
+        self.writer.begin(log_index, timestamp)
         self.registry.looks = 0
         self._is_divisible, self._is_cut = is_divisible, False
         self._owes_command = self.registry.level5 is None
@@ -423,30 +425,30 @@ class Exchange(State):
         if self._owes_command:
             self._owes_command = False
         elif self._is_divisible and (
-            self.journal.event_count >= self.most_entry_events or self.registry.looks >= self.most_entry_looks
+            self.writer.event_count >= self.most_entry_events or self.registry.looks >= self.most_entry_looks
         ):
             self._is_cut = True
         return self._is_cut
 
     def _expire(self) -> bool:
         """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
-        journal = self.journal
+        writer = self.writer
         if self.refused_orders.accounts:
-            self.refused_orders.forget_expired(journal.time, MAX_INTEGER if journal.is_call else self.most_forgotten)
+            self.refused_orders.forget_expired(writer.time, MAX_INTEGER if writer.is_call else self.most_forgotten)
         next_expiry = self.next_expiry
-        if next_expiry is None or next_expiry > journal.time:
+        if next_expiry is None or next_expiry > writer.time:
             return False
-        now: int = journal.time
+        now: int = writer.time
         while (step := self.timetable.first) is not None and step.time <= now:
-            journal.set_time(step.time)
+            writer.set_time(step.time)
             self._end_orders_due(step.time - 1)
             run_step(self, step)
-            journal.set_time(now)
+            writer.set_time(now)
         self._end_orders_due(now)
         if self.registry.level5 is not None:
             self.registry.level5.go_on()
         forget_idle_sessions(self, self.sessions)
-        return journal.event_count > 0
+        return writer.event_count > 0
 
     def _end_orders_due(self, time: int) -> None:
         expire_orders(self, time)
@@ -454,18 +456,18 @@ class Exchange(State):
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
         if count > 0:
-            self.journal.end_run(origin, executed_before + 1, count)
+            self.writer.end_run(origin, executed_before + 1, count)
             self.watermarks[origin] = executed_before + count
 
     def _end_without_command(self) -> None:
-        self.journal.end_command(None)
-        self.journal.end_run(NO_ORIGIN, 0, 1)
+        self.writer.end_command(None)
+        self.writer.end_run(NO_ORIGIN, 0, 1)
 
     def _conclude(self) -> EntryResult:
-        if (self.timetable.is_used or self.journal.auctions) and self._after_commands():
+        if (self.timetable.is_used or self.writer.auctions) and self._after_commands():
             self._end_without_command()
         self._drop_idle_accounts()
-        result = self.journal.end()
+        result = self.writer.end()
         result.is_cut = self._is_cut
         return result
 
@@ -477,33 +479,33 @@ class Exchange(State):
 
     def _after_commands(self) -> bool:
         """Pay holders, tell what changed in the auctions, and plan the next steps. Says whether that had an event."""
-        before = self.journal.event_count
+        before = self.writer.event_count
         if self.timetable.is_used:
             pay_holders(self)
             plan_touched(self)
-        if self.journal.auctions:
+        if self.writer.auctions:
             self._indicate()
-        return self.journal.event_count != before
+        return self.writer.event_count != before
 
     def _indicate(self) -> None:
         """O(instruments that the entry has touched), and O(log² levels) for each auction that changed."""
-        journal = self.journal
+        writer = self.writer
         changed = [
-            book for book in journal.touched if book.phase == AUCTION and book.indicated_sequence != book.sequence
+            book for book in writer.touched if book.phase == AUCTION and book.indicated_sequence != book.sequence
         ]
         if self.rechecks_auctions:
-            changed, self.rechecks_auctions = [*journal.auctions.values()], False
+            changed, self.rechecks_auctions = [*writer.auctions.values()], False
         for book in sorted(changed, key=_place):
             latest = indication(book, self.feature_level)
             if latest != book.indication:
                 book.indication = latest
-                journal.auction_event(INDICATIVE_CHANGED, book, latest)
+                writer.auction_event(INDICATIVE_CHANGED, book, latest)
             book.indicated_sequence = book.sequence
 
     def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> i64:
         """Carry out the commands of a run, from number `first` on. Returns how many it has carried out."""
         count: i64 = 0
-        request, journal = self.request, self.journal
+        request, writer = self.request, self.writer
         at: i64 = run.ends[first - 1] if first else run.begin
         for end in run.ends[first:]:
             if self._must_cut():
@@ -517,9 +519,9 @@ class Exchange(State):
                 command = decode_command(raw[begin:at], self.feature_level)
                 assert isinstance(command, Malformed), f"a valid command was refused: {command}"
                 self._execute_malformed(command)
-                journal.end_command(None)
+                writer.end_command(None)
             else:
-                journal.end_command(self._execute(number))
+                writer.end_command(self._execute(number))
         return count
 
     def _execute_logged(self, command: LoggedCommand) -> Order | bytes | None:
@@ -567,19 +569,24 @@ class Exchange(State):
 
     def _execute_malformed(self, command: Malformed) -> None:
         self.request.original = command
-        self.journal.refused(COMMAND_REJECTED, self.request, Reason.MALFORMED, command.detail, None, None)
+        self.writer.refused(COMMAND_REJECTED, self.request, Reason.MALFORMED, command.detail, None, None)
 
     # What reads it.
 
     @property
+    def journal(self) -> EventWriter:
+        """An earlier name of `writer`."""
+        return self.writer
+
+    @property
     def log_index(self) -> int:
         """The index of the last applied entry, 0 before the first."""
-        return self.journal.log_index
+        return self.writer.log_index
 
     @property
     def time(self) -> int:
         """Log time: nanoseconds since the epoch, 0 before the first entry."""
-        return self.journal.time
+        return self.writer.time
 
     @property
     def has_unfinished_work(self) -> bool:
@@ -595,7 +602,7 @@ class Exchange(State):
         An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or work goes on.
         """
         if self.has_unfinished_work:
-            return self.journal.time
+            return self.writer.time
         next_expiry, timetable = self.registry.expiries.next_time, self.timetable
         if not self.cancel_times and self.sessions.forget_at is None and not timetable.is_used:
             return next_expiry
@@ -615,7 +622,7 @@ class Exchange(State):
         Of batches, it has only the next one after `now`, since log time stands still while an exchange is idle. It may
         go on for ever. No entry may be applied between two of them.
         """
-        return coming_steps(self.books[symbol], max(now, self.journal.time))
+        return coming_steps(self.books[symbol], max(now, self.writer.time))
 
     def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
         """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(instruments)."""

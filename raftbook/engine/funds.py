@@ -62,7 +62,7 @@ def add_asset(state: State, command: AddAsset) -> None:
         state.refuse(Reason.ASSET_EXISTS, detail)
     else:
         state.funds.add_asset(record)
-        state.journal.changed(ASSET_ADDED, record)
+        state.writer.changed(ASSET_ADDED, record)
 
 
 def _is_in_use(state: State, asset: str) -> bool:
@@ -75,14 +75,14 @@ def _is_in_use(state: State, asset: str) -> bool:
 
 def transfer(state: State, command: MoneyCommand) -> None:
     """Deposit, withdraw or transfer money, once for each reference. O(1)."""
-    journal, request, account = state.journal, state.request, command.account
+    writer, request, account = state.writer, state.request, command.account
     to_account = command.to_account if isinstance(command, Transfer) else None
     amount = command.amount.in_lowest_terms()
     answer = AnsweredTransfer(
-        account, command.reference, _TYPES[type(command)], command.asset, amount, to_account, journal.time
+        account, command.reference, _TYPES[type(command)], command.asset, amount, to_account, writer.time
     )
     if state.feature_level < TRANSFER_LIMIT_LEVEL:
-        state.funds.forget_old(account, journal.time, state.registry.closed.kept)
+        state.funds.forget_old(account, writer.time, state.registry.closed.kept)
     answered = state.funds.transfers.get(account)
     known = None if answered is None else answered.get(command.reference)
     if known is not None:
@@ -92,7 +92,7 @@ def transfer(state: State, command: MoneyCommand) -> None:
         elif known.reason is None:
             _tell(state, known, duplicate=True)
         else:
-            journal.refused_again(TRANSFER_REJECTED, request, known.reason, known.detail, None)
+            writer.refused_again(TRANSFER_REJECTED, request, known.reason, known.detail, None)
         return
     if state.is_late(command.not_after):
         state.refuse(Reason.SUBMISSION_EXPIRED)
@@ -116,7 +116,7 @@ def _make_room(state: State) -> bool:
         return True
     count = len(queue)
     for _ in range(2):  # There may have been more than `most` when the level was raised.
-        if len(queue) >= most and state.journal.time > queue[0].time + TRANSFERS_KEPT_NS:
+        if len(queue) >= most and state.writer.time > queue[0].time + TRANSFERS_KEPT_NS:
             state.funds.forget(queue.popleft())
     return len(queue) < count
 
@@ -164,12 +164,12 @@ def _tell(state: State, answer: AnsweredTransfer, *, duplicate: bool) -> None:
     decimals = state.funds.assets[asset].decimals
     units = Number(*amount).to_units(decimals)
     assert units is not None
-    state.journal.changed(TRANSFERRED, op, account, asset, Number(units, decimals), reference, to_account, duplicate)
+    state.writer.changed(TRANSFERRED, op, account, asset, Number(units, decimals), reference, to_account, duplicate)
 
 
 def set_credit(state: State, command: SetCredit) -> None:
     """O(1)."""
-    journal, funds, asset = state.journal, state.funds, command.asset
+    writer, funds, asset = state.writer, state.funds, command.asset
     limit = _units(state, asset, command.credit_limit)
     if not isinstance(limit, Refusal):
         account = state.registry.accounts.get(command.account)
@@ -186,4 +186,4 @@ def set_credit(state: State, command: SetCredit) -> None:
     funds.credit[asset] += limit - balance.credit_limit
     balance.credit_limit = limit
     record = state.account_record(command.account)
-    journal.changed(ACCOUNT_CHANGED, record, asset, Number(limit, funds.assets[asset].decimals))
+    writer.changed(ACCOUNT_CHANGED, record, asset, Number(limit, funds.assets[asset].decimals))

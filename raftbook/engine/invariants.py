@@ -16,9 +16,10 @@ from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.level_tree import Branch
-from raftbook.engine.state.order import Order, Tail, entered_in, later_tips, number_in
+from raftbook.engine.state.order import Order, later_tips
 from raftbook.engine.state.order_book import Ladder
 from raftbook.engine.state.refused_orders import content_of, first_order
+from raftbook.engine.state.terms import Tail, entered_in, number_in
 from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading.level5 import level5_of
 from raftbook.engine.trading.matching import waits_for_uncross
@@ -71,9 +72,10 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.state.account import OrderGroup
     from raftbook.engine.state.level_tree import Node
-    from raftbook.engine.state.order import OrderGroup, PriceLevel
     from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.price_level import PriceLevel
     from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import State
@@ -87,7 +89,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     them would be most of the work.
     """
     registry = state.registry
-    require(state.journal.event_count == 0, "no event is left over between two commands")
+    require(state.writer.event_count == 0, "no event is left over between two commands")
     require(
         state.instruments == {symbol: book.instrument for symbol, book in state.books.items()},
         "every instrument has one book",
@@ -110,7 +112,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     _check_groups(state)
     _check_limits(state)
     auctions = {symbol: book for symbol, book in state.books.items() if book.phase == AUCTION}
-    require(state.journal.auctions == auctions, "the auctions are the books in auction")
+    require(state.writer.auctions == auctions, "the auctions are the books in auction")
     _check_expiries(state, expiring)
     _check_schedules(state)
     _check_api_keys(state)
@@ -343,7 +345,7 @@ def _check_expiries(state: State, expiring: list[Order]) -> None:
     require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
     for order in expiring:
         require(order in expiries, f"order {order.order_id}: listed by its expiry")
-        is_in_time = order.expire_time > state.journal.time or (level5 is not None and level5.is_ending(order))
+        is_in_time = order.expire_time > state.writer.time or (level5 is not None and level5.is_ending(order))
         require(is_in_time, f"order {order.order_id}: ended when its time had come")
 
 
@@ -428,7 +430,7 @@ def _check_limits(state: State) -> None:
             tips += later_tips(order.quantity, order.display_quantity)
         if (account.order_count, account.later_tips) != (len(account.open_orders), tips):
             raise broken(f"account {name}: its live orders and their tips are counted")
-    for name in limits.in_use(state.journal.time):
+    for name in limits.in_use(state.writer.time):
         require(limits.allowance(name) > 0, f"account {name}: it uses an allowance only if it has one")
 
 
@@ -502,7 +504,7 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
             f"{name}: found under its account, its client order id and its content",
         )
         require(content == content_of(content), f"{name}: the content is what copies have in common")
-        may_stay = refused.not_after >= state.journal.time or state.feature_level >= WORK_LEVEL
+        may_stay = refused.not_after >= state.writer.time or state.feature_level >= WORK_LEVEL
         require(may_stay, f"{name}: forgotten when its time has passed")
         require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
         orders = content.orders if isinstance(content, NewList) else (content,)
@@ -706,14 +708,14 @@ def _check_bought_equals_sold(state: State, net: dict[str, int]) -> None:
 
 
 def _check_schedules(state: State) -> None:
-    time: int = state.journal.time
+    time: int = state.writer.time
     for symbol, book in state.books.items():
         step, since = next_step(book, time), book.volatile_since
         require(state.timetable.steps.get(symbol) == step, f"{symbol}: the timetable has its next step")
         require(step is None or step.time > time, f"{symbol}: each step was taken when its time had come")
         is_open = book.phase != ENDED or not state.registry.groups_of(None, symbol)
         require(is_open, f"{symbol}: an instrument that has ended has no orders")
-        is_volatile = book.phase == AUCTION and since <= state.journal.time
+        is_volatile = book.phase == AUCTION and since <= state.writer.time
         require(since == NONE or is_volatile, f"{symbol}: a volatility auction is an auction that has begun")
         require(book.halt is None or book.phase == HALTED, f"{symbol}: only a halted instrument remembers a halt")
         is_plain = book.calendar is None and since == NONE and book.phase != ENDED and not book.listing.is_contract
@@ -735,10 +737,8 @@ def _check_api_keys(state: State) -> None:
         require(alone, f"{name}: it is for all accounts, or for those that it names")
         rising = all(former < latter for former, latter in pairwise(record.accounts))
         require(rising, f"{name}: its accounts are in rising order")
-        revoked_at = state.journal.time if record.revoked_at is None else record.revoked_at
-        require(
-            record.created_at <= revoked_at <= state.journal.time, f"{name}: was created, then revoked, in log time"
-        )
+        revoked_at = state.writer.time if record.revoked_at is None else record.revoked_at
+        require(record.created_at <= revoked_at <= state.writer.time, f"{name}: was created, then revoked, in log time")
 
 
 def _check_nodes(state: State) -> None:
@@ -755,15 +755,15 @@ def _check_nodes(state: State) -> None:
         name = f"node {node_id}"
         require(node.node_id == node_id, f"{name}: is found under its id")
         require(node.removed_at is None or not node.is_voter, f"{name}: has no vote when it is removed")
-        removed_at = state.journal.log_index if node.removed_at is None else node.removed_at
-        require(node.added_at <= removed_at <= state.journal.log_index, f"{name}: was added, then removed, by the log")
+        removed_at = state.writer.log_index if node.removed_at is None else node.removed_at
+        require(node.added_at <= removed_at <= state.writer.log_index, f"{name}: was added, then removed, by the log")
     old = state.old_invitations
     require(
         state.feature_level >= SPENT_INVITATIONS_LEVEL or not old, "there are old invitations from feature level 4 on"
     )
     require(len(old) <= state.registry.closed.kept, "a bounded number of old invitations")
     require(not any(node.invitation in old for node in nodes.values()), "no known node has an old invitation")
-    times = [*old.values(), state.journal.time]
+    times = [*old.values(), state.writer.time]
     require(times == sorted(times), "old invitations are in the order of log time")
 
 
@@ -784,7 +784,7 @@ def _check_transfers(state: State) -> None:
         of_account = transfers.get(answered.account)
         is_found = of_account is not None and of_account.get(answered.reference) is answered
         require(is_found, "a transfer is found under its account and reference")
-        require(time <= answered.time <= state.journal.time, "transfers are in the order of log time")
+        require(time <= answered.time <= state.writer.time, "transfers are in the order of log time")
         time = answered.time
 
 
@@ -796,5 +796,5 @@ def _check_accounts(state: State) -> None:
     for name, record in records.items():
         require(name == record.account, f"account {name}: its record is found under its name")
         require(record != AccountRecord(name), f"account {name}: it has a record only if there is something to say")
-        late = record.cancel_at is not None and record.cancel_at <= state.journal.time
+        late = record.cancel_at is not None and record.cancel_at <= state.writer.time
         require(not late, f"account {name}: its orders were canceled when the time had come")

@@ -21,7 +21,8 @@ from raftbook.engine.order_commands import (
     refuse,
     register,
 )
-from raftbook.engine.state.order import Order, OrderList, Terms, later_tips, tail_with
+from raftbook.engine.state.order import Order, OrderList, later_tips
+from raftbook.engine.state.terms import Terms, tail_with
 from raftbook.engine.trading.settlement import (
     at_market,
     beyond_position,
@@ -72,7 +73,7 @@ def new_list(state: State, command: NewList) -> bytes:
     looks_before = registry.looks
     refusal = judge_list(state, command, requests)
     if registry.looks != looks_before:
-        registry.limits.use(command.account, registry.looks - looks_before, state.journal.time)
+        registry.limits.use(command.account, registry.looks - looks_before, state.writer.time)
     if refusal is not None:
         refuse(state, LIST_REJECTED, refusal, requests[0], None)
         return _array_of([])
@@ -123,10 +124,10 @@ def _repeated_list(state: State, command: NewList, requests: list[Request], know
             is_copy = is_copy and found == wanted and repeats(requests[place], order)
     if not is_copy:
         reason, detail = _of_order(requests[places[0]], _OTHER_LIST)
-        state.journal.refused(LIST_REJECTED, state.request, reason, detail, requests[0].book, orders[0])
+        state.writer.refused(LIST_REJECTED, state.request, reason, detail, requests[0].book, orders[0])
         return []
     for order in orders:
-        state.journal.repeated(order)
+        state.writer.repeated(order)
     return orders
 
 
@@ -165,7 +166,7 @@ def _beyond_limits(state: State, requests: list[Request]) -> Refusal | None:
     limits, name, account = state.registry.limits, requests[0].account, requests[0].known_account
     tips = sum([later_tips(request.terms.quantity, request.terms.display_quantity) for request in requests])
     refusal = limits.refusal_of_orders(name, account, len(requests))
-    return refusal or (limits.refusal_of_tips(name, account, tips, state.journal.time) if tips > 0 else None)
+    return refusal or (limits.refusal_of_tips(name, account, tips, state.writer.time) if tips > 0 else None)
 
 
 def _fault_of_shape(command: NewList, *, is_spot: bool) -> str | None:
@@ -239,7 +240,7 @@ def _lack_of_funds(
 
 
 def _accept(state: State, command: NewList, requests: list[Request]) -> list[Order]:
-    book, registry, journal = requests[0].book, state.registry, state.journal
+    book, registry, writer = requests[0].book, state.registry, state.writer
     assert book is not None, "no list of an unknown symbol is accepted"
     names: dict[str, object] = {
         "list_id": registry.last_order_id + 1,
@@ -253,12 +254,12 @@ def _accept(state: State, command: NewList, requests: list[Request]) -> list[Ord
         if request.is_exit:
             order.status = INACTIVE
             book.inactive[order.order_id] = order
-        journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
+        writer.order_event(ORDER_ACCEPTED, book, order, None, NONE)
         orders.append(order)
     order_list = OrderList(orders[0])
     for order in orders:
         order_list.add(order)
     order_list.hold()
-    start(orders, book, registry, journal)
-    run_due_orders(book, registry, journal)
+    start(orders, book, registry, writer)
+    run_due_orders(book, registry, writer)
     return orders

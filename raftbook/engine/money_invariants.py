@@ -13,7 +13,8 @@ from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, WINNING_PRICE
 if TYPE_CHECKING:
     from raftbook.engine.instrument.contract import Contract, Exposure
     from raftbook.engine.instrument.listing import Settlement
-    from raftbook.engine.state.order import Account, Order, OrderList
+    from raftbook.engine.state.account import Account
+    from raftbook.engine.state.order import Order, OrderList
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.state import State
 
@@ -84,7 +85,7 @@ def check_money(state: State) -> None:
 def check_adjustments(state: State) -> None:
     """Corrections, dividends and questions. O(adjustments + instruments)."""
     adjustments = state.adjustments
-    last_trade_id: int = state.journal.last_trade_id
+    last_trade_id: int = state.writer.last_trade_id
     for number, record in enumerate(adjustments.records, 1):
         let_others_run()
         require(record.adjustment_id == number, "the ids of adjustments count from 1")
@@ -168,7 +169,7 @@ def _check_contract(state: State, book: OrderBook, settlement: Settlement, contr
     require(contract.collateral == contract.owed(), f"{symbol}: the collateral is what the positions are owed")
     last_trade: int = book.last_trade
     require(_is_in_range(last_trade, contract, takes_bounds), f"{symbol}: the last price is between floor and cap")
-    if contract.is_correctable(state.journal.time):
+    if contract.is_correctable(state.writer.time):
         net = sum([quantity for _, quantity in contract.settled_positions])
         require(price is not None and net == 0, f"{symbol}: the positions of a settlement add up to zero")
     if price is not None:

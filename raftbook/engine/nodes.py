@@ -38,7 +38,7 @@ def add_node(state: State, command: AddNode) -> None:
         node = known._replace(peer_address=peer_address, api_address=api_address, is_voter=known.is_voter or is_voter)
         node = node._replace(signing_key=signing_key or known.signing_key)
     elif signing_key is None:
-        node = NodeRecord(node_id, peer_address, api_address, is_voter, state.journal.log_index, None, invitation)
+        node = NodeRecord(node_id, peer_address, api_address, is_voter, state.writer.log_index, None, invitation)
     else:
         state.refuse(Reason.UNKNOWN_NODE)  # It was removed while its key was on the way, and must not come back.
         return
@@ -85,10 +85,10 @@ def _remember_invitation(state: State, invitation: str | None) -> bool:
     old = state.old_invitations
     if len(old) >= state.registry.closed.kept:
         oldest = next(iter(old))
-        if state.journal.time <= old[oldest] + INVITATIONS_KEPT_NS:
+        if state.writer.time <= old[oldest] + INVITATIONS_KEPT_NS:
             return False
         del old[oldest]
-    old[invitation] = state.journal.time
+    old[invitation] = state.writer.time
     return True
 
 
@@ -109,11 +109,11 @@ def remove_node(state: State, command: RemoveNode) -> None:
     if node is None:
         state.refuse(Reason.UNKNOWN_NODE)
     elif node.removed_at is not None:
-        state.journal.changed(NODE_REMOVED, node)
+        state.writer.changed(NODE_REMOVED, node)
     elif node.is_voter and _voter_count(state.nodes.values()) == 1:
         state.refuse(Reason.LAST_VOTER, "nobody could execute commands any more; promote another node first")
     else:
-        _keep(state, NODE_REMOVED, node._replace(is_voter=False, removed_at=state.journal.log_index))
+        _keep(state, NODE_REMOVED, node._replace(is_voter=False, removed_at=state.writer.log_index))
 
 
 def _keep(state: State, kind: int, node: NodeRecord) -> None:
@@ -124,7 +124,7 @@ def _keep(state: State, kind: int, node: NodeRecord) -> None:
         version += 1
     node = nodes[node.node_id] = node._replace(voters_version=version or None)
     state.nodes = nodes
-    state.journal.changed(kind, node)
+    state.writer.changed(kind, node)
 
 
 def keys_of_voters(nodes: Iterable[NodeRecord]) -> dict[str, str | None]:

@@ -24,8 +24,9 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Leg
-from raftbook.engine.state.order import Order, Terms, later_tips, number_in
+from raftbook.engine.state.order import Order, later_tips
 from raftbook.engine.state.refused_orders import content_of
+from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
@@ -101,26 +102,26 @@ def new_order(state: State, request: Request) -> Order | None:
             return _repeated_order(state, request, known)
     if state.refused_orders.accounts and is_refused_again(state, ORDER_REJECTED, request):
         return None
-    if isinstance(request.known_order, Order) and not request.is_late(state.journal.time):
+    if isinstance(request.known_order, Order) and not request.is_late(state.writer.time):
         refuse(state, ORDER_REJECTED, ID_STILL_LIVE, request, request.known_order)
         return request.known_order
-    registry, journal = state.registry, state.journal
+    registry, writer = state.registry, state.writer
     looks_before = registry.looks
     terms = judge_order(state, request)
     if registry.looks != looks_before:
-        registry.limits.use(request.account, registry.looks - looks_before, journal.time)
+        registry.limits.use(request.account, registry.looks - looks_before, writer.time)
     if not isinstance(terms, Terms):
         refuse(state, ORDER_REJECTED, terms, request, None)
         return None
     book = request.book
     assert book is not None, "no order of an unknown symbol has terms"
     order = register(state, request, book, terms)
-    journal.order_event(ORDER_ACCEPTED, book, order, None, NONE)
+    writer.order_event(ORDER_ACCEPTED, book, order, None, NONE)
     if order.status == OPEN:
-        arrive(order, book, registry, journal)
+        arrive(order, book, registry, writer)
     else:
         await_trigger(order, book)
-    run_due_orders(book, registry, journal)
+    run_due_orders(book, registry, writer)
     return order
 
 
@@ -136,7 +137,7 @@ def order_of_same_generation(state: State, request: Request) -> Order | None:
 def judge_order(state: State, request: Request) -> Terms | Refusal:
     """All checks from step 2 on."""
     book = request.book
-    if request.is_late(state.journal.time):
+    if request.is_late(state.writer.time):
         return Refusal(_SUBMISSION_EXPIRED, None)
     if state.accounts and state.is_blocked(request.account):
         return Refusal(Reason.ACCOUNT_BLOCKED, None)
@@ -148,12 +149,12 @@ def judge_order(state: State, request: Request) -> Terms | Refusal:
             return Refusal(reason, None)
     if state.registry.limits.is_on:
         return _judge_within_limits(state, request, book)
-    return judge_new_order(request, book, state.registry, state.journal.time)
+    return judge_new_order(request, book, state.registry, state.writer.time)
 
 
 def _judge_within_limits(state: State, request: Request, book: OrderBook) -> Terms | Refusal:
     """list_commands.py counts the orders and the tips of a list together."""
-    limits, name, account, time = state.registry.limits, request.account, request.known_account, state.journal.time
+    limits, name, account, time = state.registry.limits, request.account, request.known_account, state.writer.time
     refusal = limits.refusal_to_search(name, time) if _searches(request, book) else None
     if refusal is not None:
         return refusal
@@ -207,9 +208,9 @@ def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
 
 def _repeated_order(state: State, request: Request, known: Order) -> Order:
     if repeats(request, known) and number_in(known.tail, "list_id") == NONE:
-        state.journal.repeated(known)
+        state.writer.repeated(known)
     else:
-        state.journal.refused(ORDER_REJECTED, request, _ID_IN_USE.reason, _ID_IN_USE.detail, request.book, known)
+        state.writer.refused(ORDER_REJECTED, request, _ID_IN_USE.reason, _ID_IN_USE.detail, request.book, known)
     return known
 
 
@@ -226,12 +227,12 @@ def is_refused_again(state: State, kind: int, first: Request) -> bool:
     """
     under_id = state.refused_orders.under_id(first.account, first.client_order_id.decode())
     refused = None if under_id is None else under_id.get(_content(state))
-    if refused is not None and refused.not_after < state.journal.time:  # No entry had room to forget it.
+    if refused is not None and refused.not_after < state.writer.time:  # No entry had room to forget it.
         state.refused_orders.forget(refused)
         return False
     if refused is not None:
         state.refused_orders.prolong(refused, first.not_after)
-        state.journal.refused_again(kind, state.request, refused.reason, refused.detail, book=first.book)
+        state.writer.refused_again(kind, state.request, refused.reason, refused.detail, book=first.book)
     return refused is not None
 
 
@@ -239,7 +240,7 @@ def refuse(state: State, kind: int, refusal: Refusal, first: Request, known: Ord
     """Refuse a new order or list, and remember the refusal so that no copy is accepted later."""
     reason, detail = refusal
     closed = state.registry.closed
-    state.journal.refused(kind, state.request, reason, detail, first.book, known)
+    state.writer.refused(kind, state.request, reason, detail, first.book, known)
     if first.not_after != NONE and reason is not _SUBMISSION_EXPIRED:
         state.refused_orders.remember(
             _content(state),
@@ -254,14 +255,14 @@ def refuse(state: State, kind: int, refusal: Refusal, first: Request, known: Ord
 def cancel_order(state: State, request: Request) -> Order | bytes | None:
     """O(1), O(log levels) for the last order at its price."""
     known = request.known_order
-    if request.is_late(state.journal.time):
+    if request.is_late(state.writer.time):
         return refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
     if not isinstance(known, Order):
         return refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
     book = state.books[known.listing.symbol]
     if book.refuses_cancels:
         return refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
-    end_order(known, CANCELED, _REQUESTED, book, state.registry, state.journal)
+    end_order(known, CANCELED, _REQUESTED, book, state.registry, state.writer)
     return known
 
 
@@ -284,7 +285,7 @@ def cancel_all(state: State, command: CancelAll) -> None:
         for group in state.registry.groups_of(command.account, command.symbol)
         if (command.side is None or group.side == command.side) and not books[group.in_book.symbol].refuses_cancels
     ]
-    state.journal.mass_canceled(command, cancel_groups(state, chosen, Reason.MASS_CANCEL))
+    state.writer.mass_canceled(command, cancel_groups(state, chosen, Reason.MASS_CANCEL))
 
 
 def replace_order(state: State, request: Request) -> Order | bytes | None:
@@ -294,33 +295,33 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     its owner last asked for, whatever traded while the replace was under way.
     """
     known = request.known_order
-    if request.is_late(state.journal.time):
+    if request.is_late(state.writer.time):
         return refuse_change(state, REPLACE_REJECTED, _SUBMISSION_EXPIRED, known)
     if state.accounts and state.is_blocked(request.account):
         return refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
     if not isinstance(known, Order):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
-    registry, journal = state.registry, state.journal
+    registry, writer = state.registry, state.writer
     if registry.level5 is not None and registry.level5.is_ending(known):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known, "the order has expired or was canceled")
     book = state.books[known.symbol]
     if book.phase not in (TRADING, AUCTION):
         return refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
-    terms = judge_replace(request, known, book, state.journal.time)
+    terms = judge_replace(request, known, book, state.writer.time)
     if not isinstance(terms, Terms):
         return refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
     if terms.quantity <= known.filled_quantity:
-        end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, journal)
+        end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, writer)
     elif known.order_list is not None:
         _replace_in_list(state, known, known.order_list, book, terms)
     elif terms.display_quantity != NONE and (refusal := _lack_of_allowance(state, [(known, terms)])) is not None:
         refuse_change(state, REPLACE_REJECTED, refusal.reason, known, refusal.detail)
     elif _change(state, known, book, terms):
         if known.status == OPEN:
-            arrive(known, book, registry, journal)
+            arrive(known, book, registry, writer)
         else:
             await_trigger(known, book)
-        run_due_orders(book, registry, journal)
+        run_due_orders(book, registry, writer)
     return known
 
 
@@ -346,8 +347,8 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
         if _change(state, changed, book, new_terms):
             moved.append(changed)
     order_list.hold()
-    start(moved, book, state.registry, state.journal)
-    run_due_orders(book, state.registry, state.journal)
+    start(moved, book, state.registry, state.writer)
+    run_due_orders(book, state.registry, state.writer)
 
 
 def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) -> Refusal | None:
@@ -381,7 +382,7 @@ def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refu
         keeps_tip = NONE < order.display_quantity <= terms.display_quantity
         grows = grows or (tips > 0 and (terms.quantity > order.quantity or not keeps_tip))
     account = changes[0][0].account
-    return state.registry.limits.refusal_of_tips(account.name, account, more, state.journal.time) if grows else None
+    return state.registry.limits.refusal_of_tips(account.name, account, more, state.writer.time) if grows else None
 
 
 def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
@@ -403,7 +404,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
     order.stop_price = terms.stop_price
     order.leaves_quantity = terms.quantity - order.filled_quantity
     order.resize(terms.quantity, terms.display_quantity)
-    state.journal.order_event(ORDER_REPLACED, book, order, None, NONE)
+    state.writer.order_event(ORDER_REPLACED, book, order, None, NONE)
     return moves
 
 
@@ -422,7 +423,7 @@ def refuse_change(
             detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
     elif reason is _UNKNOWN_ORDER and detail is None:
         detail = "this account has no such order"
-    state.journal.refused(kind, state.request, reason, detail, book, known)
+    state.writer.refused(kind, state.request, reason, detail, book, known)
     return known
 
 

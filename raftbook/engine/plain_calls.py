@@ -133,7 +133,7 @@ def _set_account(state: State, account: Name) -> None:
         return
     encoded = name.encode()
     if not IDENTIFIERS.allows(encoded):
-        raise _invalid_name("account", name, request.feature_level)
+        raise _invalid_name("account", name, request.level.number)
     request.account = encoded.decode()  # `name` may be of a subclass of str, which a snapshot cannot hold.
 
 
@@ -146,10 +146,10 @@ def _set_client_order_id(state: State, client_order_id: Name) -> None:
         request.known_order = state.registry.closed.find(request.account, text)
     else:
         request.known_order = account.open_orders.get(text) or account.closed_orders.get(text)
-    if request.known_order is None and not (IDENTIFIERS if request.feature_level == 1 else CLIENT_ORDER_IDS).allows(
+    if request.known_order is None and not (IDENTIFIERS if request.level.number == 1 else CLIENT_ORDER_IDS).allows(
         text
     ):
-        raise _invalid_name("client_order_id", name, request.feature_level)
+        raise _invalid_name("client_order_id", name, request.level.number)
 
 
 def _set_decimals(request: Request, listing: Listing | None) -> None:

@@ -35,7 +35,7 @@ def add_question(state: State, command: AddQuestion) -> None:
         state.refuse(instruments.reason, instruments.detail)
         return
     for instrument in instruments:
-        state.journal.instrument_event(INSTRUMENT_ADDED, state.open_book(instrument), None)
+        state.writer.instrument_event(INSTRUMENT_ADDED, state.open_book(instrument), None)
 
 
 def _instruments_of(state: State, command: AddQuestion) -> list[Instrument] | Refusal:
@@ -82,7 +82,7 @@ def settle_question(state: State, command: SettleQuestion) -> None:
         enter_prices(state, prices)
     else:
         for book in answers_of(state, command.question):
-            state.journal.repeated_book_event(INSTRUMENT_SETTLED, book, book.settlement_price)
+            state.writer.repeated_book_event(INSTRUMENT_SETTLED, book, book.settlement_price)
 
 
 def settlement_prices(state: State, command: SettleQuestion) -> dict[str, int] | Refusal:

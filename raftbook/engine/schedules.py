@@ -40,7 +40,7 @@ def set_schedule(state: State, command: SetSchedule) -> None:
     book = named_book(state, command.symbol)
     if book is None:
         return
-    time: int = state.journal.time
+    time: int = state.writer.time
     schedule = Schedule._make([getattr(command, name) for name in Schedule._fields])
     fault = fault_of_schedule(schedule, state.feature_level)
     is_over = schedule.end_time is not None and schedule.end_time <= time
@@ -52,7 +52,7 @@ def set_schedule(state: State, command: SetSchedule) -> None:
     calendar = keep_schedule(state, book, schedule)
     if calendar is not None and calendar.has_phases:
         book.halt = None  # The new phases say what follows a halt.
-    state.journal.book_event(SCHEDULE_CHANGED, book, schedule)
+    state.writer.book_event(SCHEDULE_CHANGED, book, schedule)
     if is_over:
         _end(state, book)
     elif calendar is not None:
@@ -65,11 +65,11 @@ def set_schedule(state: State, command: SetSchedule) -> None:
 
 def _is_founding(state: State) -> bool:
     """Whether the command is in the first run of a log. That is a configuration, which may have waited for nodes."""
-    return not state.watermarks and not state.journal.is_call
+    return not state.watermarks and not state.writer.is_call
 
 
 def keep_schedule(state: State, book: OrderBook, schedule: Schedule) -> Calendar | None:
-    book.calendar = None if schedule == NO_SCHEDULE else Calendar(schedule, state.journal.time)
+    book.calendar = None if schedule == NO_SCHEDULE else Calendar(schedule, state.writer.time)
     state.timetable.is_used = True
     return book.calendar
 
@@ -106,8 +106,8 @@ def run_step(state: State, step: ScheduleStep) -> None:
     elif step.kind == END:
         _end(state, book)
     elif has_work(book):  # Its orders may have expired since the batch was planned.
-        uncross(book, state.registry, state.journal, state.feature_level)
-        run_due_orders(book, state.registry, state.journal)
+        uncross(book, state.registry, state.writer, state.feature_level)
+        run_due_orders(book, state.registry, state.writer)
     plan(state, book)
 
 
@@ -125,8 +125,8 @@ def _begin_phase(state: State, book: OrderBook, status: int) -> None:
 
 def plan_touched(state: State) -> None:
     """At the end of an entry. O(instruments that it has touched)."""
-    time: int = state.journal.time
-    for book in state.journal.touched:
+    time: int = state.writer.time
+    for book in state.writer.touched:
         calendar = book.calendar
         if calendar is not None:
             if calendar.has_phases and calendar.next_time <= time:  # Phases have passed during a halt.
@@ -135,7 +135,7 @@ def plan_touched(state: State) -> None:
 
 
 def plan(state: State, book: OrderBook) -> None:
-    state.timetable.set_step(book.symbol, next_step(book, state.journal.time))
+    state.timetable.set_step(book.symbol, next_step(book, state.writer.time))
 
 
 def next_step(book: OrderBook, time: int) -> ScheduleStep | None:

@@ -82,7 +82,7 @@ def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64
         return None
     elif isinstance(command, SessionRefusal):
         session.next_incoming = max(session.next_incoming, command.next_incoming)
-        sessions.add_note(state.journal, session, command.note)
+        sessions.add_note(state.writer, session, command.note)
         _tell(state, session, SESSION_CHANGED)
     elif isinstance(command, SessionLogoff):
         _logoff(state, sessions, session, command)
@@ -107,23 +107,23 @@ def forget_idle_sessions(state: State, sessions: Sessions) -> None:
 
     To free reports takes time. So when many are gone, the other sessions wait for the next entry.
     """
-    if sessions.forget_at is not None and sessions.forget_at <= state.journal.time:
+    if sessions.forget_at is not None and sessions.forget_at <= state.writer.time:
         fewest = sessions.report_count - sessions.room.spare_of_one
         for session in [*sessions.by_id.values()]:
             if sessions.has_rooms and sessions.report_count <= fewest:
                 break
             time = forget_time(session)
-            if time is not None and time <= state.journal.time:
+            if time is not None and time <= state.writer.time:
                 _forget(state, sessions, session)
         sessions.find_forget_time()
 
 
 def _reject(state: State, reason: Reason) -> None:
-    state.journal.changed(SESSION_REJECTED, reason)
+    state.writer.changed(SESSION_REJECTED, reason)
 
 
 def _tell(state: State, session: Session, kind: int) -> None:
-    state.journal.changed(kind, session.record())
+    state.writer.changed(kind, session.record())
 
 
 # Connections.
@@ -137,7 +137,7 @@ def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
         return
     if session is None:
         if not sessions.has_room_for(command.account, command.session_type):
-            idle = sessions.giving_way_to(command.account, command.session_type, state.journal.time)
+            idle = sessions.giving_way_to(command.account, command.session_type, state.writer.time)
             assert idle is not None, "otherwise the logon is refused"
             _forget(state, sessions, idle)
             sessions.find_forget_time()
@@ -153,7 +153,7 @@ def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
     session.connected_at = command.origin
     session.ticket = command.ticket
     session.cancel_on_disconnect = command.cancel_on_disconnect
-    sessions.note_idleness(state.journal, session)
+    sessions.note_idleness(state.writer, session)
     _tell(state, session, SESSION_CHANGED)
 
 
@@ -169,7 +169,7 @@ def _refusal_of_logon(
             return Reason.STALE_CONNECTION
         return None if session.outbox.allows(command.next_outgoing) else Reason.WRONG_NUMBER
     if session is None:
-        may_create = sessions.may_create(command.account, command.session_type, state.journal.time)
+        may_create = sessions.may_create(command.account, command.session_type, state.writer.time)
         return None if may_create else Reason.TOO_MANY_SESSIONS
     return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
@@ -228,7 +228,7 @@ def _end_connection(
         session.cancel_on_disconnect = False
         of_account = state.registry.groups_of(session.account, None)
         cancel_groups(state, [own for own in of_account if own.session_id == session.session_id], Reason.DISCONNECTED)
-    sessions.note_idleness(state.journal, session)
+    sessions.note_idleness(state.writer, session)
 
 
 def _forget(state: State, sessions: Sessions, session: Session) -> None:
@@ -295,7 +295,7 @@ def _may_act_for(session: Session, account: str) -> bool:
 
 def _refuse_malformed(state: State, fault: Malformed) -> None:
     state.request.original = fault
-    state.journal.refused(COMMAND_REJECTED, state.request, Reason.MALFORMED, fault.detail, None, None)
+    state.writer.refused(COMMAND_REJECTED, state.request, Reason.MALFORMED, fault.detail, None, None)
 
 
 def _other_order(state: State, session: Session, new: Request) -> int:
@@ -312,7 +312,7 @@ def _new_order(state: State, session: Session, request: Request) -> Order | byte
     if order_id == NONE:
         return new_order(state, request)
     other = state.registry.orders.get(order_id)
-    state.journal.refused(ORDER_REJECTED, request, Reason.DUPLICATE_CLIENT_ORDER_ID, NAME_IN_USE, request.book, other)
+    state.writer.refused(ORDER_REJECTED, request, Reason.DUPLICATE_CLIENT_ORDER_ID, NAME_IN_USE, request.book, other)
     return other
 
 
@@ -322,7 +322,7 @@ def _new_list(state: State, session: Session, command: NewList) -> bytes:
         if order_id != NONE:
             other = state.registry.orders.get(order_id)
             detail = f"order {new.place + 1} ({new.client_order_id.decode()}): {NAME_IN_USE}"
-            state.journal.refused(
+            state.writer.refused(
                 LIST_REJECTED, state.request, Reason.DUPLICATE_CLIENT_ORDER_ID, detail, new.book, other
             )
             return _NO_ORDERS

@@ -25,8 +25,9 @@ from raftbook.engine.schedules import fault_of_schedule, keep_schedule, plan
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
 from raftbook.engine.state.closed_orders import closed_of_row, row_of_closed
-from raftbook.engine.state.order import Order, OrderList, OrderRequest, number_in, order_of, terms_of
+from raftbook.engine.state.order import Order, OrderList, order_of
 from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.state.terms import OrderRequest, number_in, terms_of
 from raftbook.engine.trading.level5 import level5_of
 from raftbook.engine.trading.limits import fault_of_range
 from raftbook.engine.trading.matching import waits_for_uncross
@@ -104,9 +105,9 @@ _ABOVE_LEVEL: Final = 2
 
 def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     """O(state)."""
-    registry, journal, keys = state.registry, state.journal, state.api_keys
+    registry, writer, keys = state.registry, state.writer, state.api_keys
     closed, level = registry.closed, state.feature_level
-    assert journal.event_count == 0, "a snapshot is taken between two entries"
+    assert writer.event_count == 0, "a snapshot is taken between two entries"
     has_nodes, has_sessions = level > 1, sessions.last_id > 0
     # If a test has set another bound, the snapshot must have it.
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
@@ -124,10 +125,10 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     turns = {book.symbol: turn for turn, book in enumerate(state.timetable.unpaid)}
     values: list[PlainValue] = [
         level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
-        journal.log_index,
-        journal.time,
+        writer.log_index,
+        writer.time,
         registry.last_order_id,
-        journal.last_trade_id,
+        writer.last_trade_id,
         closed.kept,
         [[origin, sequence] for origin, sequence in sorted(state.watermarks.items())],
         [
@@ -190,7 +191,7 @@ def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: Plain
     """A VenueRow. None if it would be empty."""
     contract, level = book.listing.contract, state.feature_level
     correctable: PlainValue = None
-    if contract is not None and contract.is_correctable(state.journal.time):
+    if contract is not None and contract.is_correctable(state.writer.time):
         correctable = plain([contract.correctable_until, contract.settled_positions], level)
     holders = () if contract is None else contract.holders
     fields: list[PlainValue] = [
@@ -252,7 +253,7 @@ def _limits_of(state: State) -> list[PlainValue] | None:
     limiter, level = state.registry.limits, state.feature_level
     records = [limiter.venue, *[limits for _, limits in sorted(limiter.own.items())]]
     named = [limits for limits in records if limits.max_open_orders is not None or limits.allowance is not None]
-    used_until = sorted(limiter.in_use(state.journal.time).items())
+    used_until = sorted(limiter.in_use(state.writer.time).items())
     return write_row(LimitsRow, plain([named, used_until], level), level) if named else None
 
 
@@ -273,11 +274,11 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         )
     state.feature_level = level
     row = read_row(ExchangeRow, data, level)
-    registry, journal = state.registry, state.journal
-    journal.log_index = row.log_index
-    journal.time = row.time
+    registry, writer = state.registry, state.writer
+    writer.log_index = row.log_index
+    writer.time = row.time
     registry.last_order_id = row.last_order_id
-    journal.last_trade_id = row.last_trade_id
+    writer.last_trade_id = row.last_trade_id
     registry.closed.kept = row.closed_orders_kept
     _restore_watermarks(state, row.watermarks)
     if (version > _VERSION_WITHOUT_KEYS) is (row.api_keys is None):
@@ -454,7 +455,7 @@ def _restore_book(
     book.last_trade = NONE if row.last_price is None else row.last_price
     book.indication = Indication(*row.indication)
     if book.phase == AUCTION:
-        state.journal.auctions[symbol] = book
+        state.writer.auctions[symbol] = book
         book.indicated_sequence = book.sequence
     book.recorder.is_on = False  # No entry adds these orders.
     waiting = _restore_waiting(book, read_orders, row)
@@ -486,7 +487,7 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
         contract.is_ruled_out = bool(row.is_ruled_out and book.instrument.question and row.settlement_price is not None)
         if row.correctable is not None:
             until, contract.settled_positions = row.correctable
-            state.adjustments.keep_correctable(contract, until, state.journal.time)
+            state.adjustments.keep_correctable(contract, until, state.writer.time)
     if _venue_of(state, book, row.turn, plain(row.unfinished, level)) != plain(row, level):
         raise ValueError(f"snapshot: the schedule or the positions of {book.symbol} are empty, or do not fit it")
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 def add_instrument(state: State, command: AddInstrument) -> None:
     """An instrument trades from its first moment. One that has no assets can be given them later. O(1)."""
-    journal = state.journal
+    writer = state.writer
     book = state.books.get(command.symbol)
     if book is not None and not _may_get_assets(book, command):
         state.refuse(Reason.INSTRUMENT_EXISTS, None, book)
@@ -49,7 +49,7 @@ def add_instrument(state: State, command: AddInstrument) -> None:
         book = state.open_book(instrument)
     else:
         state.set_instrument(book, instrument)
-    journal.instrument_event(INSTRUMENT_ADDED, book, None)
+    writer.instrument_event(INSTRUMENT_ADDED, book, None)
 
 
 _OTHERWISE_THE_SAME: Final = Refusal(
@@ -110,9 +110,9 @@ def set_limits(state: State, command: SetLimits) -> None:
     state.set_instrument(book, instrument)
     if starts_to_limit:
         for order in book.live_orders():
-            state.journal.note_long_work()
+            state.writer.note_long_work()
             order.hold()  # This counts its exposure.
-    state.journal.instrument_event(LIMITS_CHANGED, book, None)
+    state.writer.instrument_event(LIMITS_CHANGED, book, None)
 
 
 def clear_book(state: State, command: ClearBook) -> None:
@@ -120,7 +120,7 @@ def clear_book(state: State, command: ClearBook) -> None:
     book = named_book(state, command.symbol)
     if book is not None:
         count = cancel_groups(state, state.registry.groups_of(None, book.symbol), Reason.BOOK_CLEARED)
-        state.journal.book_event(BOOK_CLEARED, book, count, is_public=False)  # It counts stops too.
+        state.writer.book_event(BOOK_CLEARED, book, count, is_public=False)  # It counts stops too.
 
 
 def set_fees(state: State, command: SetFees) -> None:
@@ -145,7 +145,7 @@ def set_fees(state: State, command: SetFees) -> None:
             settlement.own_fees.pop(name, None)
         else:
             settlement.own_fees[name] = Fees(maker_fee, taker_fee)
-    state.journal.fees_changed(book, settlement.fees if name is None else settlement.fees_of(name), name)
+    state.writer.fees_changed(book, settlement.fees if name is None else settlement.fees_of(name), name)
 
 
 def set_status(state: State, command: SetStatus) -> None:
@@ -171,17 +171,17 @@ def uncross_auction(state: State, command: Uncross) -> None:
 
 
 def change_status(state: State, book: OrderBook, status: int, reason: Reason | None, *, uncrosses: bool) -> None:
-    registry, journal = state.registry, state.journal
+    registry, writer = state.registry, state.writer
     if uncrosses:
-        uncross(book, registry, journal, state.feature_level)
+        uncross(book, registry, writer, state.feature_level)
     if status == ENDED:
         cancel_groups(state, registry.groups_of(None, book.symbol), Reason.INSTRUMENT_ENDED)
     goes_on_volatile = status == AUCTION and book.halt is not None and book.halt.was_volatile
     if status != HALTED:
         book.halt = None
     elif book.phase != HALTED and state.feature_level >= RESUME_LEVEL:
-        book.halt = Halt(book.status, journal.time, book.volatile_since != NONE)
-    journal.status_changed(book, status, reason)
+        book.halt = Halt(book.status, writer.time, book.volatile_since != NONE)
+    writer.status_changed(book, status, reason)
     if goes_on_volatile:
-        book.volatile_since = journal.time
-    run_due_orders(book, registry, journal)
+        book.volatile_since = writer.time
+    run_due_orders(book, registry, writer)

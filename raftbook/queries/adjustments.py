@@ -76,13 +76,13 @@ def size_of_dry_run(state: State, command: Adjustment | SettleQuestion) -> int:
 
 def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
     """What the command would do if it were the next one of the log. It changes nothing."""
-    journal = state.exchange.journal
+    writer = state.exchange.writer
     # A forked child may run this, and must send no heartbeats in the name of its node.
-    on_long_work, journal.on_long_work = journal.on_long_work, None
+    on_long_work, writer.on_long_work = writer.on_long_work, None
     try:
         return _outcome_of(state, command)
     finally:
-        journal.on_long_work = on_long_work
+        writer.on_long_work = on_long_work
 
 
 def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:

@@ -22,7 +22,7 @@ class Progress(NamedTuple):
 def progress_of(state: State) -> Progress:
     exchange = state.exchange
     submissions = sum(exchange.watermarks.values())
-    return Progress(exchange.time, submissions, exchange.registry.last_order_id, exchange.journal.last_trade_id)
+    return Progress(exchange.time, submissions, exchange.registry.last_order_id, exchange.writer.last_trade_id)
 
 
 def venue_limits_of(state: State) -> AccountLimits:

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """The mirror: books that follow the tape, with the engine's own book and matching, and without money.
 
-Each trade arrives as an `ioc` order for just that trade. The mirror's journal writes a tape too, and it must be the
+Each trade arrives as an `ioc` order for just that trade. The mirror's engine writes a tape too, and it must be the
 same. So a trade that passes a better or an earlier order shows. So does an order that rests across the other side of a
 trading book. In an uncross, each shown order must be first in line, and accept the price.
 
@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Final, final
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.instrument.contract import Contract
-from raftbook.engine.state.order import Account, Order, OrderRequest, Terms
+from raftbook.engine.state.account import Account
+from raftbook.engine.state.order import Order
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.steady_dict import SteadyDict
+from raftbook.engine.state.terms import OrderRequest, Terms
 from raftbook.engine.trading.auction import first_at
 from raftbook.engine.trading.matching import after_fill, arrive
 from raftbook.errors import TapeBreachError, UnreadableTapeError
@@ -71,12 +73,12 @@ class _ShownOrders(OrderRegistry):
 class Mirror:
     """`exchange` has the books, for reading. After an error, they are those at the record that caused it."""
 
-    __slots__ = ("_account", "_books", "_journal", "_request", "_shown", "exchange")
+    __slots__ = ("_account", "_books", "_request", "_shown", "_writer", "exchange")
 
     def __init__(self, books: bytes, log_index: int, time: int) -> None:
         """Begin with the PublicBooks at this log index. Raises the errors of `apply`."""
         self.exchange = Exchange(feature_level=NEWEST_LEVEL)
-        self._journal = self.exchange.journal
+        self._writer = self.exchange.writer
         self._books: list[OrderBook] = []
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
@@ -88,8 +90,8 @@ class Mirror:
             first = decode_books(books)
         except ValueError as error:
             raise UnreadableTapeError(f"the books cannot be read: {error}") from error
-        self._journal.log_index, self._journal.time = log_index, time
-        self._journal.last_trade_id = first.last_trade_id
+        self._writer.log_index, self._writer.time = log_index, time
+        self._writer.last_trade_id = first.last_trade_id
         for book in first.books:
             self._restore(book)
 
@@ -118,17 +120,17 @@ class Mirror:
             records: list[Record] = decode_tape(tape)
         except ValueError as error:
             raise UnreadableTapeError(f"the tape of entry {log_index} cannot be read: {error}") from error
-        journal = self._journal
-        journal.begin(log_index, time)
+        writer = self._writer
+        writer.begin(log_index, time)
         try:
             for record in records:
                 self._follow(record)
         except TapeBreachError as breach:
             raise TapeBreachError(f"in entry {log_index}, {breach}") from None
-        journal.time = time
-        journal.end_command(None)
-        journal.end_run("", 0, 1)
-        result = journal.end()
+        writer.time = time
+        writer.end_command(None)
+        writer.end_run("", 0, 1)
+        result = writer.end()
         if result.tape != tape:
             raise TapeBreachError(f"in entry {log_index}, {_difference(records, result.tape)}")
         return result
@@ -143,7 +145,7 @@ class Mirror:
         elif isinstance(record, Copied):
             self._copy(bytes(record.event))
         else:
-            self._journal.pass_over(self._book(record.book), record.sequence)
+            self._writer.pass_over(self._book(record.book), record.sequence)
 
     def _book(self, place: int) -> OrderBook:
         _require(place < len(self._books), "a record names a book that does not exist")
@@ -178,12 +180,12 @@ class Mirror:
         before: int = book.sequence  # Compiled, its own type holds only 64 bits.
         _require(before < sequence <= MAX_INTEGER, "the sequence of a book goes back")
         _require(0 <= time <= MAX_INTEGER, "a time is out of range")
-        self._journal.pass_over(book, sequence - 1)
-        if time != self._journal.time:
-            self._journal.set_time(time)
+        self._writer.pass_over(book, sequence - 1)
+        if time != self._writer.time:
+            self._writer.set_time(time)
 
     def _trade(self, book: OrderBook, trade: Traded) -> None:
-        _require(trade.trade_id == self._journal.last_trade_id + 1, "the id of a trade is not the next one")
+        _require(trade.trade_id == self._writer.last_trade_id + 1, "the id of a trade is not the next one")
         _require(trade.auction is (book.phase != TRADING), "a trade does not fit the status of its book")
         _require(product_fits(trade.price, trade.quantity, 0), "a trade is too large")
         self._go_to(book, trade.sequence, trade.timestamp)
@@ -199,7 +201,7 @@ class Mirror:
         if first is None or trade.quantity > first.leaves_quantity:
             raise TapeBreachError(f"trade {trade.trade_id} takes more than order {trade.maker_order_id} shows")
         taker = self._order(book, trade.taker_order_id, side, trade.price, trade.quantity, IOC)
-        arrive(taker, book, self._shown, self._journal)
+        arrive(taker, book, self._shown, self._writer)
 
     def _in_uncross(self, book: OrderBook, trade: Traded, order_id: int, side: int) -> Order:
         """One side of the trade. If the book does not show it, it is a market order, and those come first."""
@@ -219,9 +221,9 @@ class Mirror:
             order.fill(trade.price, trade.quantity)
             if order.level is not None:
                 order.level.trade(order, trade.quantity)
-                after_fill(order, order.level, book.side_of(order.side), book, self._shown, self._journal)
+                after_fill(order, order.level, book.side_of(order.side), book, self._shown, self._writer)
         book.last_trade = trade.price
-        self._journal.traded(book, maker, taker, trade.price, trade.quantity, in_auction=True)
+        self._writer.traded(book, maker, taker, trade.price, trade.quantity, in_auction=True)
 
     def _copy(self, raw: bytes) -> None:
         event = _event_of(raw)
@@ -233,7 +235,7 @@ class Mirror:
         if book is None:
             raise TapeBreachError("an event names a book that does not exist")
         self._go_to(book, event.sequence or 0, event.timestamp)
-        self._journal.book_event(int(event.kind), book, *decode_plain(raw)[_AFTER_PLACE:])
+        self._writer.book_event(int(event.kind), book, *decode_plain(raw)[_AFTER_PLACE:])
         if isinstance(event, InstrumentEvent):
             book.change_status(int(event.status))
             if book.phase == TRADING and book.bids.best is not None and book.asks.reaches(book.bids.best.price):

@@ -120,7 +120,7 @@ decode_books: Final = msgspec.msgpack.Decoder(PublicBooks).decode
 
 def encode_books(exchange: Exchange) -> bytes:
     """The PublicBooks of an exchange. A mirror of it has the same bytes. O(shown orders)."""
-    return encode_plain(PublicBooks(exchange.journal.last_trade_id, [*map(_public_book, exchange.books.values())]))
+    return encode_plain(PublicBooks(exchange.writer.last_trade_id, [*map(_public_book, exchange.books.values())]))
 
 
 def size_of_books(exchange: Exchange) -> int:

@@ -210,7 +210,7 @@ class TestReplay:
         assert (state["cluster"], state["node"], state["replayed_from"]) == ("local-3", "n1", 22)
         assert (state["rebuildable"], state["last_index"], state["known_committed_index"]) == ([[0, 30]], 30, 22)
         exchange = trading.state.exchange
-        assert (state["orders"], state["trades"]) == (len(exchange.orders()), exchange.journal.last_trade_id)
+        assert (state["orders"], state["trades"]) == (len(exchange.orders()), exchange.writer.last_trade_id)
         assert state["book"] == book_at_end(trading)
         assert "the log ends with entry 30" in finished.stderr
 

@@ -75,5 +75,6 @@ async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
         passed = [await files_passed(stream, number) for number in range(ORDERS)]
 
     by_all, by_any = set.intersection(*passed), set.union(*passed)
-    assert not by_all - ALWAYS_AT_WORK - WITH_A_FAST_DISK - named_files(), "the page does not name these files"
-    assert not named_files() - by_any, "an order does not pass these files"
+    unnamed = sorted(by_all - ALWAYS_AT_WORK - WITH_A_FAST_DISK - named_files())
+    assert unnamed == [], "the page does not name these files"
+    assert sorted(named_files() - by_any) == [], "an order does not pass these files"

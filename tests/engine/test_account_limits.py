@@ -113,7 +113,7 @@ def test_from_level_6_on_an_entry_always_executes_its_first_command(level, execu
 def test_a_long_command_lets_the_leader_send_heartbeats(order, command):
     exchange = exchange_after(ACME, "carl buy 1 ACME @ 1 id=c", *(f"alice {order} id=a{n}" for n in range(3000)))
     calls = []
-    exchange.journal.on_long_work = lambda: calls.append(1)
+    exchange.writer.on_long_work = lambda: calls.append(1)
     run(exchange, command, time=5)
     assert exchange.orders("alice") == []
     assert len(calls) >= 3

@@ -25,13 +25,15 @@ from raftbook.engine import (
     TradingStatus,
     invariants,
 )
-from raftbook.engine.state.order import OrderList, Tail, tail_with
+from raftbook.engine.state.order import OrderList
+from raftbook.engine.state.terms import Tail, tail_with
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.records import AccountRecord, NodeRecord
-from raftbook.vocabulary.types import DAY_NS
+from raftbook.vocabulary.records import AccountRecord, AdjustmentRecord, NodeRecord
+from raftbook.vocabulary.types import DAY_NS, AdjustmentType
 from tests.engine.exchanges import (
     backed_exchange,
     change_closed_order,
+    exchange_after,
     listed_exchange,
     rich_exchange,
     trading_exchange,
@@ -82,19 +84,19 @@ class TestCheck:
             ("registry.closed.kept = 0", "bounded memory"),
             ("exchange.instruments.clear()", "every instrument has one book"),
             ("exchange.watermarks['n1.1'] = 0", "an origin is known from its first"),
-            ("exchange.journal.ticked()", "no event is left over"),
+            ("exchange.writer.ticked()", "no event is left over"),
             ("book.sequence = 0", "the first event is the instrument's own"),
             ("refused.accounts['alice'].oldest_first.popitem()", "found under its client order id"),
             ("refused.accounts['alice'].oldest_first.move_to_end(2)", "listed oldest first"),
             ("refused.accounts['carol'] = refused.accounts['bob']", "found under its account"),
             ("refused.accounts['bob'].oldest_first.clear()", "a bounded memory of refusals, none empty"),
             ("refused.accounts['bob'].oldest_first[1].not_after = 95", "listed by its expiry"),
-            ("exchange.journal.time = 81", "forgotten when its time has passed"),
+            ("exchange.writer.time = 81", "forgotten when its time has passed"),
             ("del refused.accounts['bob']", "every refusal is listed by its expiry"),
         ],
     )
     def test_it_names_the_broken_invariant(self, broken, invariant):
-        from raftbook.engine.state.order import PriceLevel  # noqa: PLC0415 - names for the broken statements
+        from raftbook.engine.state.price_level import PriceLevel  # noqa: PLC0415 - names for the broken statements
         from raftbook.vocabulary.types import OrderStatus  # noqa: PLC0415
 
         exchange = trading_exchange()
@@ -169,14 +171,14 @@ class TestCheck:
                 "the expiries are those of the live orders that expire",
             ),
             ("order('carol', 'gtd').expire_time += 1", "listed by its expiry"),
-            ("exchange.journal.time += 100", "ended when its time had come"),
+            ("exchange.writer.time += 100", "ended when its time had come"),
             (
                 "registry.expiries.add(exchange.closed_order(registry.closed.find('carol', b'gone')))",
                 "the expiries are those of the live orders that expire",
             ),
             # Auctions.
-            ("exchange.journal.auctions.clear()", "the auctions are the books in auction"),
-            ("exchange.journal.auctions['ACME'] = acme", "the auctions are the books in auction"),
+            ("exchange.writer.auctions.clear()", "the auctions are the books in auction"),
+            ("exchange.writer.auctions['ACME'] = acme", "the auctions are the books in auction"),
             ("acme.indication = call.indication", "what was told of the auction is true"),
             ("dark.indication = call.indication", "what was told of the auction is true"),
             ("call.until_uncross.clear()", "ioc orders wait for an uncross only"),
@@ -313,7 +315,7 @@ class TestCheck:
             ("exchange.cancel_times.clear()", "each `cancel_after` is listed by its time"),
             ("exchange.accounts['dave'] = exchange.accounts['carol']", "its record is found under its name"),
             ("exchange.accounts['carol'] = AccountRecord('carol')", "a record only if there is something to say"),
-            ("exchange.journal.time = 10**9", "its orders were canceled when the time had come"),
+            ("exchange.writer.time = 10**9", "its orders were canceled when the time had come"),
             ("alice.balances['USD'].credit_limit = -1", "no credit limit is negative"),
             ("alice.balances['USD'].held += 1", "it holds what its orders need of"),
             ("alice.balances['USD'].amount = -50_000", "no less than nothing is free of"),
@@ -326,7 +328,7 @@ class TestCheck:
             ),
             ("bid.fees = None", "it has fees, and holds something, if its instrument has assets"),
             ("bid.held += 1", "it holds what it needs"),
-            ("exchange.request.feature_level = 4", "transfers share a queue from feature level 4 on"),
+            ("exchange.request.level.number = 4", "transfers share a queue from feature level 4 on"),
             ("exchange.feature_level = 4; exchange.funds.queue.pop()", "every known transfer is in the queue once"),
             ("exchange.feature_level = 4; exchange.funds.transfers['x'] = {}", "only while it has references"),
             (
@@ -430,7 +432,7 @@ class TestCheck:
         ("broken", "invariant"),
         [
             ("exchange.timetable.steps.clear()", "the timetable has its next step"),
-            ("exchange.journal.time = 61 * 10**9", "each step was taken when its time had come"),
+            ("exchange.writer.time = 61 * 10**9", "each step was taken when its time had come"),
             ("end_power()", "an instrument that has ended has no orders"),
             ("rain.volatile_since = 0", "a volatility auction is an auction that has begun"),
             ("rain.halt = (1, 0, False)", "only a halted instrument remembers a halt"),
@@ -464,13 +466,54 @@ class TestCheck:
 
         def end_power():
             power.change_status(TradingStatus.ENDED)
-            exchange.journal.auctions.clear()
+            exchange.writer.auctions.clear()
             exchange.timetable.steps.clear()
 
         names = {"exchange": exchange, "power": power, "rain": rain, "contract": contract, **contract.positions}
         names |= {"lot_of_two": lot_of_two, "end_power": end_power, "older": trading_exchange()}
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exec(f"{broken}; exchange.check()", names)
+
+    @pytest.mark.parametrize(
+        ("broken", "invariant"),
+        [
+            ("records[0] = records[0]._replace(adjustment_id=2)", "the ids of adjustments count from 1"),
+            ("exchange.adjustments.add(records[0]._replace(adjustment_id=2))", "a trade that happened is taken back"),
+            ("change('PLAIN', max_position=5)", "only an instrument with assets limits positions"),
+            ("change('RACE-BEN', question='CUP')", "an answer is a contract that is named after its question"),
+            ("ann.settlement_price = 1", "the results add up to 1, or are all 0"),
+            ("ann.settled_positions.pop()", "the positions of a settlement add up to zero"),
+            ("exchange.books['GOLD'].listing.settlement.exposures.clear()", "orders of each account are added up"),
+        ],
+    )
+    def test_it_names_the_broken_invariant_of_adjustments(self, broken, invariant):
+        units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
+        exchange = exchange_after(f"""
+            level 6
+            asset USD decimals=2
+            asset GOLD decimals=0
+            instrument PLAIN {units}
+            instrument GOLD {units} base=GOLD quote=USD max_position=10
+            question RACE answers ANN BEN quote=USD
+            alice deposits 20 USD ref=d
+            bob deposits 20 USD ref=d
+            alice buy 1 GOLD @ 1 id=gold
+            alice buy 2 RACE-ANN @ 0.40 id=a1
+            bob sell 2 RACE-ANN @ 0.40 id=b1
+            question RACE won_by BEN
+        """)
+        taken_back = AdjustmentRecord(1, AdjustmentType.TRADE, 0, "typo", symbol="RACE-ANN", trade_id=1)
+        exchange.adjustments.add(taken_back)
+        exchange.check()
+
+        def change(symbol, **changes):
+            listing = exchange.books[symbol].listing
+            exchange.instruments[symbol] = listing.instrument = listing.instrument._replace(**changes)
+
+        names = {"exchange": exchange, "records": exchange.adjustments.records, "change": change}
+        exec(broken, names | {"ann": exchange.books["RACE-ANN"].listing.contract})
+        with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
+            exchange.check()
 
 
 def test_every_invariant_is_seen_to_break():
@@ -483,6 +526,7 @@ def test_every_invariant_is_seen_to_break():
             TestCheck.test_it_names_the_broken_invariant_of_money,
             TestCheck.test_it_names_the_broken_invariant_of_level_4,
             TestCheck.test_it_names_the_broken_invariant_of_a_venue,
+            TestCheck.test_it_names_the_broken_invariant_of_adjustments,
         )
         for mark in test.pytestmark
         for _, complaint in mark.args[1]

@@ -292,7 +292,7 @@ def test_a_snapshot_has_sessions_only_if_there_was_one_and_their_ids_are_not_use
     assert len(exchange.to_snapshot()) == ExchangeRow.__struct_fields__.index("money")
     apply(exchange, "logon alice seen=0", "session 1 forget")
     restored = Exchange.from_snapshot(exchange.to_snapshot())
-    assert (exchange.journal.observer, restored.journal.observer) == (None, None)
+    assert (exchange.writer.observer, restored.writer.observer) == (None, None)
     assert apply(restored, "logon alice seen=0")[0].events[0].session.session_id == 2
 
 

@@ -54,17 +54,17 @@ RECIPES = {
             AFTER_IMPORTS: f"from raftbook.vocabulary.events import OrderEvent\n{IMPORT_OF_LEVEL}",
             r"(?=^        out\.write\(book\.listing\.heads\[kind\]\))": "        first = len(out)\n",
             r"write_integer\(out, prevented_by_order_id\)\n": """\
-        if self.feature_level >= NEW and book.last_trade != NONE:
+        if self.level.number >= NEW and book.last_trade != NONE:
             add_fields(out, first, place_of(OrderEvent, "last_price"), 1)
             write_integer(out, book.last_trade)
 """,
             r"(?=^        if self\.tape\.is_on:\n +self\.tape\.traded\()": """\
-        if self.feature_level >= NEW:
+        if self.level.number >= NEW:
             add_fields(out, first, place_of(Trade, "maker_quantity"), 1)
             write_integer(out, maker.quantity)
 """,
-            r"else settlement\.taker_closed,\n": "            maker.quantity if self.feature_level >= NEW else None,\n",
-            r"self\.changed\(TICKED": ", self.last_trade_id if self.feature_level >= NEW else None",
+            r"else settlement\.taker_closed,\n": "            maker.quantity if self.level.number >= NEW else None,\n",
+            r"self\.changed\(TICKED": ", self.last_trade_id if self.level.number >= NEW else None",
         },
     },
     "Add state": {
@@ -88,7 +88,7 @@ RECIPES = {
             AFTER_IMPORTS: IMPORT_OF_LEVEL,
             r"^def set_account_status\(.*\n": """\
     if state.feature_level >= NEW:
-        blocked_at = state.journal.time if command.status == BLOCKED else None
+        blocked_at = state.writer.time if command.status == BLOCKED else None
         state.keep_account(state.account_record(command.account)._replace(blocked_at=blocked_at))
         state.block_count += command.status == BLOCKED
 """,

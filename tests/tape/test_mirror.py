@@ -106,7 +106,7 @@ def test_a_mirror_gives_the_same_feeds_as_the_venue(seed):
             feeds[0].apply(result)
             feeds[1].apply(mirror.apply(result.log_index, result.timestamp, result.tape))
             assert [*messages(feeds[1], positions)] == [*messages(feeds[0], positions)]
-    assert mirror.exchange.journal.last_trade_id == machine.exchange.journal.last_trade_id > 0
+    assert mirror.exchange.writer.last_trade_id == machine.exchange.writer.last_trade_id > 0
 
 
 BOOK = ("a sell 5 ACME @ 101 id=1", "b sell 5 ACME @ 101 id=2", "c sell 5 ACME @ 102 id=3", "d buy 5 ACME @ 99 id=4")

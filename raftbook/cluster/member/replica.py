@@ -87,6 +87,6 @@ class Replica:
         self._observer.applied(index)
 
     def _begin_with_state(self) -> None:
-        self.state.exchange.journal.on_long_work = self._on_long_work
+        self.state.exchange.writer.on_long_work = self._on_long_work
         for origin, watermark in self.state.exchange.watermarks.items():
             self._intake.advance(origin, watermark)

@@ -115,7 +115,7 @@ class HandoverKeeper:
             return
         old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
         if old.version < new.version:
-            text = handover_text(old, new, End(exchange.time, state.index, exchange.journal.last_trade_id))
+            text = handover_text(old, new, End(exchange.time, state.index, exchange.writer.last_trade_id))
             if log_time_now - exchange.time < AWAITED_S * 1e9:  # Otherwise the node replays the past.
                 self._awaited[text] = asyncio.get_running_loop().time()
             self._take(self._signer.sign(text) if self._vouches(old, new) else Note(text, ()), is_executed=True)

@@ -83,7 +83,7 @@ def state_to_json(replay: Replay) -> Json:
         "instruments": len(exchange.instruments),
         "orders": sum(len(account.open_orders) for account in exchange.registry.accounts.values()),
         "known_orders": len(exchange.registry.orders),
-        "trades": exchange.journal.last_trade_id,
+        "trades": exchange.writer.last_trade_id,
         "accounts": len({order.account for order in exchange.orders(open_only=False)}),
         "replayed_from": replay.begin_index,
         "replayed_commands": replay.command_count,

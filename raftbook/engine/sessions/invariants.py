@@ -22,7 +22,7 @@ def check_sessions(state: State, sessions: Sessions) -> None:
     everyone = [*sessions.by_id.values()]
     _require(sessions.last_id == 0 or state.feature_level >= SESSIONS_LEVEL, "sessions need their feature level")
     _require(len(everyone) <= MOST_SESSIONS, "the number of sessions is limited")
-    _require((state.journal.observer is sessions) == bool(everyone), "sessions hear of events while there are any")
+    _require((state.writer.observer is sessions) == bool(everyone), "sessions hear of events while there are any")
     by_account: dict[str, list[Session]] = {}
     for session_id, session in sessions.by_id.items():
         _require(session_id == session.session_id <= sessions.last_id, "a session has an id that was given out")
@@ -61,7 +61,7 @@ def _check_connection(state: State, session: Session) -> None:
     _require(is_connected or not has_terms, "only a connection sends reports, or cancels orders at its end")
     is_idle = not is_connected and session.open_orders == 0
     _require(is_idle == (session.idle_since is not None), "a session without connection and orders is idle")
-    _require((session.idle_since or 0) <= state.journal.time, "a session is idle since a time in the past")
+    _require((session.idle_since or 0) <= state.writer.time, "a session is idle since a time in the past")
 
 
 def _check_reports(state: State, session: Session) -> None:
@@ -76,7 +76,7 @@ def _check_reports(state: State, session: Session) -> None:
             raise AssertionError(f"broken invariant: a report can be read ({error})") from error
         place = (report.log_index, report.event_number)
         is_in_order = previous[0] < place[0] or (previous[0] == place[0] and previous[1] <= place[1])
-        _require(is_in_order and report.log_index <= state.journal.log_index, "reports are in the order of the log")
+        _require(is_in_order and report.log_index <= state.writer.log_index, "reports are in the order of the log")
         order = report.order
         is_own = order is None or (order.account == session.account and order.symbol in state.books)
         _require(is_own, "a report is about an order of the session's account")

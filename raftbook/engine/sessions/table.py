@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """All sessions, and which of them gets which report.
 
-While there is a session, the journal tells this table of each event about an order. The table writes the report at
+While there is a session, the EventWriter tells this table of each event about an order. The table writes the report at
 once, since a report has the order as it is at that moment. A trading session and the drop copies share the bytes.
 """
 
@@ -40,7 +40,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CorrectTrade
@@ -213,16 +213,16 @@ class Sessions(Observer):
 
     def measure_room(self, state: State) -> None:
         """Call this when the feature level or the number of sessions has changed."""
-        state.journal.observer = self if self.by_id else None
+        state.writer.observer = self if self.by_id else None
         self.room = Room(state.registry.closed.kept)
         self.has_rooms = state.feature_level >= SESSION_ROOM_LEVEL
         self.share = max(1, min(self.room.spare_of_one, self.room.most_spare // max(1, len(self.by_id))))
 
-    def note_idleness(self, journal: Journal, session: Session) -> None:
+    def note_idleness(self, writer: EventWriter, session: Session) -> None:
         """Call this when it gets or loses a connection, or loses an order. O(1), but O(sessions) for a logon."""
         is_idle = session.connected_at is None and len(session.live) == 0
         if is_idle and session.idle_since is None:
-            time: int = journal.time
+            time: int = writer.time
             session.idle_since = time
             if self.forget_at is None:  # Otherwise it is no later than this one, since log time never goes back.
                 self.forget_at = forget_time(session)
@@ -236,7 +236,7 @@ class Sessions(Observer):
 
     # Reports.
 
-    def order_changed(self, journal: Journal, kind: int, order: Order, reason: Reason | None) -> None:
+    def order_changed(self, writer: EventWriter, kind: int, order: Order, reason: Reason | None) -> None:
         if reason is _ICEBERG_REFRESH:
             return
         asker, name = self.asker, self.request.name
@@ -251,33 +251,35 @@ class Sessions(Observer):
             if former_name != order.client_order_id.decode():
                 asker.retire(former_name)
             asker.give_name(order_id, name)
-        receivers = self._begin_about(journal, kind, order, _UP_TO_REASON)
+        receivers = self._begin_about(writer, kind, order, _UP_TO_REASON)
         if receivers is not None:
             _write_optional(self._out, former_name)
             _write_optional(self._out, reason)
-            self._deliver_to_all(journal, receivers)
+            self._deliver_to_all(writer, receivers)
 
-    def traded(self, journal: Journal, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool) -> None:
+    def traded(
+        self, writer: EventWriter, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool
+    ) -> None:
         # Matching closes a filled order a little later, and without an event.
         status = order.status
         if order.leaves_quantity == 0 and (order.entered is None or order.entered.cut_short is None):
             order.status = FILLED
-        receivers = self._begin_about(journal, TRADE, order, _UP_TO_FILL)
+        receivers = self._begin_about(writer, TRADE, order, _UP_TO_FILL)
         order.status = status
         if receivers is not None:
             out = self._out
             out.append(NIL)
             out.append(NIL)
             out.append(SHORT_ARRAY | _FIELDS_OF_FILL)
-            write_integer(out, journal.last_trade_id)
+            write_integer(out, writer.last_trade_id)
             write_integer(out, price)
             write_integer(out, quantity)
             out.append(TRUE if is_maker else FALSE)
             out.append(TRUE if auction else FALSE)
             write_fee_of(out, order, is_maker)
-            self._deliver_to_all(journal, receivers)
+            self._deliver_to_all(writer, receivers)
 
-    def _begin_about(self, journal: Journal, kind: int, order: Order, field_count: int) -> list[Session] | None:
+    def _begin_about(self, writer: EventWriter, kind: int, order: Order, field_count: int) -> list[Session] | None:
         """Writes a report up to the order's name, for its session and the account's drop copies. None without any."""
         of_account = self.by_account.get(order.account.name)
         if of_account is None:
@@ -293,7 +295,7 @@ class Sessions(Observer):
                 receivers.append(session)
         if not receivers:
             return None
-        out = self._begin(journal, kind, order, field_count, 0)
+        out = self._begin(writer, kind, order, field_count, 0)
         if owner is None:
             write_text_bytes(out, order.client_order_id)
             return receivers
@@ -305,30 +307,36 @@ class Sessions(Observer):
             if name != first_name:
                 owner.retire(first_name)
             owner.retire(name)
-            self.note_idleness(journal, owner)
+            self.note_idleness(writer, owner)
         return receivers
 
-    def repeated(self, journal: Journal, order: Order) -> None:
+    def repeated(self, writer: EventWriter, order: Order) -> None:
         if self.asker is not None:
             name = self.name_of(order.account.name, order.order_id) or order.client_order_id.decode()
             fields: list[object] = [name, None, None, None, None, None, True]
-            self._deliver(journal, self.asker, self._write(journal, ORDER_ACCEPTED, order, fields))
+            self._deliver(writer, self.asker, self._write(writer, ORDER_ACCEPTED, order, fields))
 
     def refused(
-        self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
+        self,
+        writer: EventWriter,
+        kind: int,
+        reason: Reason,
+        detail: str | None,
+        order: Order | bytes | None,
+        again: bool,
     ) -> None:
         if self.asker is not None:
             fields: list[object] = [self.request.name, None, reason, None, self.request.command, detail, again]
-            self._deliver(journal, self.asker, self._write(journal, kind, order, fields))
+            self._deliver(writer, self.asker, self._write(writer, kind, order, fields))
 
-    def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
+    def mass_canceled(self, writer: EventWriter, canceled_count: int) -> None:
         if self.asker is not None:
             count = min(canceled_count + (self.request.terms.canceled_before or 0), MAX_INTEGER)
             fields: list[object] = [self.request.name, None, None, None, self.request.command, None, False, count]
-            self._deliver(journal, self.asker, self._write(journal, MASS_CANCELED, None, fields))
+            self._deliver(writer, self.asker, self._write(writer, MASS_CANCELED, None, fields))
 
     def fill_corrected(
-        self, journal: Journal, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
+        self, writer: EventWriter, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
         """It goes to the drop copies, and to the session that keeps the fill, or else to all that may have had it."""
         of_account, log_index = self.by_account.get(event.account, []), command.trade_log_index or 0
@@ -344,46 +352,46 @@ class Sessions(Observer):
         fields: list[object] = [name, None, None, fill, encode_command(command)]
         if event_number is not None:
             fields += [None, False, None, None, event_number]
-        report = self._write(journal, FILL_CORRECTED, order, fields)
+        report = self._write(writer, FILL_CORRECTED, order, fields)
         for session in of_account:
             if session.is_drop_copy or session in owners:
-                self._deliver(journal, session, report)
+                self._deliver(writer, session, report)
 
-    def add_note(self, journal: Journal, session: Session, note: str) -> None:
+    def add_note(self, writer: EventWriter, session: Session, note: str) -> None:
         """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""
         fields: list[object] = [None, None, None, None, None, None, False, None, note]
-        self._deliver(journal, session, self._write(journal, SESSION_CHANGED, None, fields, events_ahead=1))
+        self._deliver(writer, session, self._write(writer, SESSION_CHANGED, None, fields, events_ahead=1))
 
     def _write(
-        self, journal: Journal, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
+        self, writer: EventWriter, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
     ) -> bytes:
         """The SessionReport of the last event. `later` has its fields after the order, as far as they are set."""
-        out = self._begin(journal, kind, order, _FIRST_FIELDS + len(later), events_ahead)
+        out = self._begin(writer, kind, order, _FIRST_FIELDS + len(later), events_ahead)
         out.write(encode_plain(later)[1:])
         return out.getvalue()
 
     def _begin(
-        self, journal: Journal, kind: int, order: Order | bytes | None, field_count: int, events_ahead: i64
+        self, writer: EventWriter, kind: int, order: Order | bytes | None, field_count: int, events_ahead: i64
     ) -> BytesWriter:
         """Writes a report of so many fields up to its order."""
         out = self._out
         out.truncate(0)
         out.append(SHORT_ARRAY | field_count)
         out.append(kind)
-        out.write(journal.place)
-        write_integer(out, journal.event_count + events_ahead)
+        out.write(writer.place)
+        write_integer(out, writer.event_count + events_ahead)
         if order is None:
             out.append(NIL)
         else:
             write_order(out, order)
         return out
 
-    def _deliver_to_all(self, journal: Journal, receivers: list[Session]) -> None:
+    def _deliver_to_all(self, writer: EventWriter, receivers: list[Session]) -> None:
         report = self._out.getvalue()
         for session in receivers:
-            self._deliver(journal, session, report)
+            self._deliver(writer, session, report)
 
-    def _deliver(self, journal: Journal, session: Session, report: bytes) -> None:
+    def _deliver(self, writer: EventWriter, session: Session, report: bytes) -> None:
         """O(1), and O(sessions) once for each batch of reports."""
         session.outbox.add(report)
         self.report_count += 1
@@ -391,7 +399,7 @@ class Sessions(Observer):
             if session.outbox.count > self.share:
                 self._keep_at_most(session, self.share)
         elif self.report_count % self.room.batch == 0 and self.report_count > self.room.spare_of_one:
-            self._make_room(journal.time)
+            self._make_room(writer.time)
 
     def _make_room(self, time: int) -> None:
         """One batch of reports has come. Up to two go, so that a room that is too full empties step by step."""

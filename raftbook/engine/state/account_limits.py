@@ -17,7 +17,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, TIPS_BEYOND_ALLOWA
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import Account
+    from raftbook.engine.state.account import Account
 
 LOOKS_OF_A_TIP: Final = 100
 """So many looks at resting orders use as much of the allowance as the next tip of an iceberg."""

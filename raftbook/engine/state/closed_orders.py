@@ -28,7 +28,9 @@ from raftbook.vocabulary.snapshot_rows import OrderRow
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raftbook.engine.state.order import Account, Order, Terms
+    from raftbook.engine.state.account import Account
+    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.terms import Terms
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 KEPT_IN_ALL: Final = 50

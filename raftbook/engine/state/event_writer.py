@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The journal: writes down what happens, as events.
+"""Writes down what happens, as events.
 
 Every event gets the log index, the log time and, if it belongs to an instrument, the next number of that instrument's
 sequence. Nothing else in the engine writes events. They are written as bytes (vocabulary/event_bytes.py): the digest
@@ -12,7 +12,6 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, cast, final
 
 from librt.strings import BytesWriter, write_i64_le
-from msgspec.structs import astuple
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.state.order import Order
@@ -56,6 +55,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine.instrument.contract import Position
     from raftbook.engine.instrument.listing import Fees, Listing, Settlement
+    from raftbook.engine.state.feature_level import FeatureLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
     from raftbook.vocabulary.commands import CancelAll, CorrectTrade
@@ -144,36 +144,44 @@ class Observer:
 
     __slots__ = ()
 
-    def order_changed(self, journal: Journal, kind: int, order: Order, reason: Reason | None) -> None:
+    def order_changed(self, writer: EventWriter, kind: int, order: Order, reason: Reason | None) -> None:
         raise NotImplementedError
 
-    def traded(self, journal: Journal, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool) -> None:
+    def traded(
+        self, writer: EventWriter, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool
+    ) -> None:
         """One side of the last trade."""
         raise NotImplementedError
 
-    def repeated(self, journal: Journal, order: Order) -> None:
+    def repeated(self, writer: EventWriter, order: Order) -> None:
         raise NotImplementedError
 
     def refused(
-        self, journal: Journal, kind: int, reason: Reason, detail: str | None, order: Order | bytes | None, again: bool
+        self,
+        writer: EventWriter,
+        kind: int,
+        reason: Reason,
+        detail: str | None,
+        order: Order | bytes | None,
+        again: bool,
     ) -> None:
         raise NotImplementedError
 
-    def mass_canceled(self, journal: Journal, canceled_count: int) -> None:
+    def mass_canceled(self, writer: EventWriter, canceled_count: int) -> None:
         raise NotImplementedError
 
     def fill_corrected(
-        self, journal: Journal, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
+        self, writer: EventWriter, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
         raise NotImplementedError
 
 
 @final
-class Journal:
+class EventWriter:
     """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
 
     `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
-    has the books with an event in this entry. `feature_level` is that of the exchange.
+    has the books with an event in this entry.
     `tape` gets the public part of the entry. A long command calls `on_long_work` now and then, which must not touch the
     exchange.
     """
@@ -195,9 +203,9 @@ class Journal:
         "_trades",
         "auctions",
         "event_count",
-        "feature_level",
         "is_call",
         "last_trade_id",
+        "level",
         "log_index",
         "observer",
         "on_long_work",
@@ -206,12 +214,12 @@ class Journal:
         "touched",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, level: FeatureLevel) -> None:
         self.log_index: i64 = 0
         self.time: i64 = 0
         self.last_trade_id: i64 = 0
         self.auctions: dict[str, OrderBook] = {}
-        self.feature_level: i64 = 1
+        self.level = level
         self.tape = TapeWriter()
         self.observer: Observer | None = None
         self.event_count: i64 = 0
@@ -570,7 +578,7 @@ class Journal:
         self, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
         """`order` is the order that had the fill, if it is still known."""
-        self._write(astuple(event))
+        self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))
         if self.observer is not None:
             self.observer.fill_corrected(self, event, fill, command, order)
 
@@ -578,7 +586,7 @@ class Journal:
         """Change the status and tell it: the one place where it changes."""
         book.change_status(phase)
         book.volatile_since = NONE
-        if reason is Reason.VOLATILITY and self.feature_level >= VENUE_LEVEL:
+        if reason is Reason.VOLATILITY and self.level.number >= VENUE_LEVEL:
             book.volatile_since = self.time
         if phase == AUCTION:
             self.auctions[book.symbol] = book
@@ -633,6 +641,6 @@ class Journal:
         """Write an event that is rare enough to be encoded by a library. Returns its bytes."""
         self.event_count += 1
         layout = layout_of(EVENT_CLASSES[cast("int", fields[0])])
-        event: bytes = encode_plain(layout.stored(fields, self.feature_level))
+        event: bytes = encode_plain(layout.stored(fields, self.level.number))
         self._out.write(event)
         return event

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.listing import Listing
 from raftbook.engine.state.level_tree import LevelTree
-from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.trail import Trail

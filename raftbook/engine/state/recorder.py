@@ -127,7 +127,7 @@ class ChangeRecorder:
                 tape.lowered(order_id, 0, total)
 
     def record_trade(self, order_id: i64, key: i64, shown: i64, change: i64, total: i64, order_count: i64) -> None:
-        """Add a QUEUE_CHANGE (vocabulary/execution.py). The journal writes a trade to the tape."""
+        """Add a QUEUE_CHANGE (vocabulary/execution.py). The EventWriter writes a trade to the tape."""
         out = self._out
         write_i64_le(out, order_id)
         write_i64_le(out, key)

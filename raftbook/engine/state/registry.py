@@ -6,10 +6,11 @@ from __future__ import annotations
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import TYPE_CHECKING, Final, final
 
+from raftbook.engine.state.account import Account, OrdersInBook
 from raftbook.engine.state.account_limits import AccountLimiter
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
-from raftbook.engine.state.order import Account, Order, OrdersInBook, later_tips
+from raftbook.engine.state.order import Order, later_tips
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import order_names
@@ -18,7 +19,7 @@ from raftbook.vocabulary.types import MAX_INTEGER
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import OrderGroup
+    from raftbook.engine.state.account import OrderGroup
     from raftbook.engine.state.order_book import BookSide, OrderBook
     from raftbook.vocabulary.types import Reason
 

@@ -18,7 +18,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.state.order import Order, OrderRequest, Terms, tail_of
+from raftbook.engine.state.order import Order
+from raftbook.engine.state.terms import OrderRequest, Terms, tail_of
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
     ARRAY,
@@ -67,7 +68,8 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import Account
+    from raftbook.engine.state.account import Account
+    from raftbook.engine.state.feature_level import FeatureLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.vocabulary.commands import Command
@@ -124,13 +126,13 @@ class Request(OrderRequest):
         "display_quantity_decimals",
         "end",
         "expire_time",
-        "feature_level",
         "has_later_terms",
         "implied_quantity",
         "is_exit",
         "known_account",
         "known_order",
         "least_price",
+        "level",
         "not_after",
         "number_decimals",
         "order_id",
@@ -150,13 +152,12 @@ class Request(OrderRequest):
         "terms",
     )
 
-    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry) -> None:
+    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry, level: FeatureLevel) -> None:
         super().__init__()
         self._books = books
         self.registry = registry
         self._names: dict[bytes, _Names] = {}
-        self.feature_level: i64 = 1
-        """That of the exchange. It decides which client order ids are valid, and whether there is `spend`."""
+        self.level = level
         self.least_price: i64 = 1
         """The lowest mantissa of a price in the log, at that level. BELOW_ZERO allows any."""
         self.raw = b""
@@ -203,8 +204,7 @@ class Request(OrderRequest):
 
     def of_order(self, order: NewOrder) -> Request:
         """A request of its own for this order, whose fields have the right types."""
-        request = Request(self._books, self.registry)
-        request.feature_level = self.feature_level
+        request = Request(self._books, self.registry, self.level)
         request.original = order
         request.take(order)
         return request
@@ -232,7 +232,7 @@ class Request(OrderRequest):
         form: i64 = raw[begin]
         number: i64 = raw[begin + 2]
         if number == NEW_ORDER and (
-            form in (_SHORT_ORDER, _LONG_ORDER) or (form == _SPENDING_ORDER and self.feature_level >= _SPEND_LEVEL)
+            form in (_SHORT_ORDER, _LONG_ORDER) or (form == _SPENDING_ORDER and self.level.number >= _SPEND_LEVEL)
         ):
             at = self._read_new_order(raw, begin + 3, form)
         elif number == CANCEL_ORDER and form == _CANCEL:
@@ -437,7 +437,7 @@ class Request(OrderRequest):
                 known = account.closed_orders.get(text)
         self.known_order = known
         if known is None and self.original is None:
-            check = IDENTIFIERS if self.feature_level == 1 else CLIENT_ORDER_IDS
+            check = IDENTIFIERS if self.level.number == 1 else CLIENT_ORDER_IDS
             if not check.allows(text):
                 raise ValueError("not a valid client order id")
         return end
@@ -503,7 +503,7 @@ class Request(OrderRequest):
             return self.original
         if self.plain != OTHER:
             return self._plain_command()
-        return decode_command(self.raw[self.begin : self.end], self.feature_level)
+        return decode_command(self.raw[self.begin : self.end], self.level.number)
 
     def encoded(self) -> bytes:
         """Bytes that have the command at `begin`."""

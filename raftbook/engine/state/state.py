@@ -12,13 +12,16 @@ from typing import TYPE_CHECKING, final
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.instrument.listing import Settlement
-from raftbook.engine.state.event_writer import Journal
-from raftbook.engine.state.order import Account, OrderRequest, order_of
+from raftbook.engine.state.account import Account
+from raftbook.engine.state.event_writer import EventWriter
+from raftbook.engine.state.feature_level import FeatureLevel
+from raftbook.engine.state.order import order_of
 from raftbook.engine.state.order_book import OrderBook
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, Request
 from raftbook.engine.state.steady_dict import SteadyDict
+from raftbook.engine.state.terms import OrderRequest
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
@@ -224,6 +227,7 @@ class State:
     """
 
     __slots__ = (
+        "_level",
         "accounts",
         "adjustments",
         "api_keys",
@@ -231,7 +235,6 @@ class State:
         "cancel_times",
         "funds",
         "instruments",
-        "journal",
         "most_entry_events",
         "most_entry_looks",
         "most_forgotten",
@@ -245,6 +248,7 @@ class State:
         "timetable",
         "watermarks",
         "work_limits",
+        "writer",
     )
 
     def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
@@ -260,8 +264,9 @@ class State:
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
         self.timetable = Timetable()
-        self.journal = Journal()
-        self.request = Request(self.books, self.registry)
+        self._level = FeatureLevel(feature_level)
+        self.writer = EventWriter(self._level)
+        self.request = Request(self.books, self.registry, self._level)
         self.refusal: int = COMMAND_REJECTED
         """The kind of the event if the command at work is refused. Only those about one order have more than one."""
         self.rechecks_auctions = False
@@ -275,19 +280,18 @@ class State:
 
     @property
     def feature_level(self) -> int:
-        return self.request.feature_level
+        return self._level.number
 
     @feature_level.setter
     def feature_level(self, level: int) -> None:
-        self.request.feature_level = level
-        self.journal.feature_level = level
+        self._level.number = level
         if level > 1:
             self.registry.closed.share()
         if level >= TRANSFER_LIMIT_LEVEL:
-            self.funds.share(self.journal.time, self.registry.closed.kept)
+            self.funds.share(self.writer.time, self.registry.closed.kept)
         if level >= VENUE_LEVEL:
             self.request.least_price = BELOW_ZERO
-        self.journal.tape.is_on = level >= TAPE_LEVEL
+        self.writer.tape.is_on = level >= TAPE_LEVEL
         limits = self.work_limits if level >= WORK_LEVEL else NO_WORK_LIMITS
         self.registry.most_trailing = limits.trailing_stops
         self.most_forgotten = limits.command_events
@@ -312,7 +316,7 @@ class State:
     def open_book(self, instrument: Instrument) -> OrderBook:
         """The book of an instrument that is new."""
         symbol = instrument.symbol
-        book = self.books[symbol] = OrderBook(instrument, len(self.books), self.journal.tape)
+        book = self.books[symbol] = OrderBook(instrument, len(self.books), self.writer.tape)
         self.set_instrument(book, instrument)
         return book
 
@@ -354,8 +358,8 @@ class State:
 
     def refuse(self, reason: Reason, detail: str | None = None, book: OrderBook | None = None) -> None:
         """Refuse the command at work, which is not about one order."""
-        self.journal.refused(self.refusal, self.request, reason, detail, book, None)
+        self.writer.refused(self.refusal, self.request, reason, detail, book, None)
 
     def is_late(self, not_after: int | None) -> bool:
         """Whether the time has passed until which a command may be executed."""
-        return not_after is not None and self.journal.time > not_after
+        return not_after is not None and self.writer.time > not_after

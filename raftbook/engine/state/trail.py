@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, final
 
 from sortedcontainers import SortedDict, SortedList
 
-from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.vocabulary.codes import NONE, SELL
 from raftbook.vocabulary.types import HUNDRED_PERCENT

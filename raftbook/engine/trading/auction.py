@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
@@ -24,7 +24,7 @@ from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, Reason, Side
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import BookSide, OrderBook
     from raftbook.engine.state.registry import OrderRegistry
@@ -57,7 +57,7 @@ def has_work(book: OrderBook) -> bool:
     return book.bids.unpriced.head is not None or book.asks.unpriced.head is not None or len(book.until_uncross) > 0
 
 
-def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_level: int) -> None:
+def uncross(book: OrderBook, registry: OrderRegistry, writer: EventWriter, feature_level: int) -> None:
     """Trade until nothing crosses any more, then cancel the orders that waited only for this.
 
     This takes one round, unless an order had to be canceled with `out_of_range`. O(log levels) for each trade.
@@ -66,18 +66,18 @@ def uncross(book: OrderBook, registry: OrderRegistry, journal: Journal, feature_
         registry.level5.before_uncross(book)
     outcome = indication(book, feature_level)
     if outcome.price is None and book.phase == AUCTION:
-        journal.auction_event(AUCTION_UNCROSSED, book, NO_INDICATION)
+        writer.auction_event(AUCTION_UNCROSSED, book, NO_INDICATION)
     while outcome.price is not None:
-        traded = _trade_at(outcome.price, book, registry, journal)
-        journal.auction_event(AUCTION_UNCROSSED, book, outcome._replace(quantity=min(traded, MAX_INTEGER)))
+        traded = _trade_at(outcome.price, book, registry, writer)
+        writer.auction_event(AUCTION_UNCROSSED, book, outcome._replace(quantity=min(traded, MAX_INTEGER)))
         outcome = indication(book, feature_level)
     left_over = [*book.bids.unpriced, *book.asks.unpriced, *book.until_uncross.values()]
     for order in sorted(left_over, key=lambda order: order.order_id):
-        end_order(order, CANCELED, why_it_cannot_rest(order), book, registry, journal)
-        journal.note_long_work()
+        end_order(order, CANCELED, why_it_cannot_rest(order), book, registry, writer)
+        writer.note_long_work()
 
 
-def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Journal) -> int:
+def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> int:
     """Head with head until one side has nobody left who accepts the price. Returns the quantity traded."""
     total: int = 0
     while True:
@@ -90,7 +90,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
             (order for order in (buy, sell) if not product_fits(price, quantity, order.notional)), None
         )
         if unfit is not None:
-            end_order(unfit, CANCELED, Reason.OUT_OF_RANGE, book, registry, journal)
+            end_order(unfit, CANCELED, Reason.OUT_OF_RANGE, book, registry, writer)
             continue
         maker, taker = (buy, sell) if buy.order_id < sell.order_id else (sell, buy)
         for order in (maker, taker):
@@ -100,19 +100,19 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, journal: Jou
         book.last_trade = price
         if book.listing.settlement is not None:
             settle(book.listing.settlement, maker, taker, price, quantity)
-        journal.traded(book, maker, taker, price, quantity, in_auction=True)
-        tell_lists(maker, taker, book, registry, journal)
+        writer.traded(book, maker, taker, price, quantity, in_auction=True)
+        tell_lists(maker, taker, book, registry, writer)
         for order in (maker, taker):
             assert order.level is not None
             if order.leaves_quantity and order.price != NONE and not order.notional_fits():
                 # A sell that was paid more than it asked for; no trade to come may find that it is too much.
-                end_order(order, CANCELED, Reason.OUT_OF_RANGE, book, registry, journal)
+                end_order(order, CANCELED, Reason.OUT_OF_RANGE, book, registry, writer)
                 continue
-            after_fill(order, order.level, book.side_of(order.side), book, registry, journal)
+            after_fill(order, order.level, book.side_of(order.side), book, registry, writer)
             if order.leaves_quantity == 0:
                 book.until_uncross.pop(order.order_id, None)
         total += quantity
-        journal.note_long_work()
+        writer.note_long_work()
 
 
 def first_at(side: BookSide, price: int) -> Order | None:

@@ -14,7 +14,7 @@ from raftbook.vocabulary.types import Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
@@ -26,15 +26,15 @@ def end_order(
     reason: Reason,
     book: OrderBook,
     registry: OrderRegistry,
-    journal: Journal,
+    writer: EventWriter,
     prevented_by_order_id: i64 = NONE,
 ) -> None:
     """End a live order, and the others of its list with it."""
     book.withdraw(order)
     registry.close(order, status)
-    journal.order_event(ORDER_CANCELED, book, order, reason, prevented_by_order_id)
+    writer.order_event(ORDER_CANCELED, book, order, reason, prevented_by_order_id)
     if order.order_list is not None:
-        end_others(order, status, reason, book, registry, journal, prevented_by_order_id)
+        end_others(order, status, reason, book, registry, writer, prevented_by_order_id)
 
 
 def end_others(
@@ -43,7 +43,7 @@ def end_others(
     reason: Reason,
     book: OrderBook,
     registry: OrderRegistry,
-    journal: Journal,
+    writer: EventWriter,
     prevented_by_order_id: i64 = NONE,
 ) -> None:
     """End the other orders of its list, if it has one."""
@@ -52,22 +52,22 @@ def end_others(
         for other in order_list.others(order):
             book.withdraw(other)
             registry.close(other, status)
-            journal.order_event(ORDER_CANCELED, book, other, reason, prevented_by_order_id)
+            writer.order_event(ORDER_CANCELED, book, other, reason, prevented_by_order_id)
         order_list.hold()
 
 
-def cancel_partner(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def cancel_partner(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """The order has traded, or was triggered. If it is one of a pair, the other is canceled."""
     if order.order_list is not None and order.order_id != order.order_list.entry_id:
-        end_others(order, CANCELED, Reason.OCO, book, registry, journal)
+        end_others(order, CANCELED, Reason.OCO, book, registry, writer)
 
 
-def tell_lists(maker: Order, taker: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def tell_lists(maker: Order, taker: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """The two have traded. The exits of an entry that is filled become due."""
     for order in (maker, taker):
         order_list = order.order_list
         if order_list is not None:
-            cancel_partner(order, book, registry, journal)
+            cancel_partner(order, book, registry, writer)
             if order.leaves_quantity == 0 and len(order_list.orders) > 1:
                 book.due_lists[order_list.list_id] = order_list
             order_list.hold()

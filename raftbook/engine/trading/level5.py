@@ -28,8 +28,8 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.event_writer import Journal
-    from raftbook.engine.state.order import OrderGroup
+    from raftbook.engine.state.account import OrderGroup
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order_book import BookSide, OrderBook
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import State
@@ -56,18 +56,18 @@ class Level5(Level5Rules):
     __slots__ = (
         "_books",
         "_expired_until",
-        "_journal",
         "_left_over",
         "_matches_left",
         "_most_events",
         "_registry",
+        "_writer",
         "behind",
     )
 
-    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry, journal: Journal) -> None:
+    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry, writer: EventWriter) -> None:
         self._books = books
         self._registry = registry
-        self._journal = journal
+        self._writer = writer
         self._most_events: i64 = MAX_INTEGER
         self._matches_left: i64 = 0
         self._left_over = MergedGroups([])
@@ -132,7 +132,7 @@ class Level5(Level5Rules):
         return Reason.FOK
 
     def prevent_self_trades_in_auction(self, order: Order, book: OrderBook) -> None:
-        registry, journal, others = self._registry, self._journal, book.opposite_of(order.side)
+        registry, writer, others = self._registry, self._writer, book.opposite_of(order.side)
         if others.unpriced.head is None and (
             others.best is None if order.price == NONE else not others.reaches(order.price)
         ):
@@ -140,22 +140,22 @@ class Level5(Level5Rules):
         groups = [group for group in registry.groups_of(order.account.name, order.symbol) if group.side != order.side]
         count = sum([group.count for group in groups])
         if count > registry.most_looks:
-            end_order(order, CANCELED, Reason.TOO_MANY_MATCHES, book, registry, journal)
+            end_order(order, CANCELED, Reason.TOO_MANY_MATCHES, book, registry, writer)
             return
         registry.looks += count
         crossed = [own for group in groups for own in group if own.level is not None and cross(order, own)]
         for own in sorted(crossed, key=attrgetter("order_id")):
             if order.status == OPEN and own.status == OPEN and not self.is_ending(own):
-                prevent_self_trade(order, own, book, registry, journal)
+                prevent_self_trade(order, own, book, registry, writer)
 
     # A2: many endings.
 
     @property
     def _room(self) -> i64:
         """How many more events the command at work may have. A plain call finishes its work."""
-        if self._journal.is_call:
+        if self._writer.is_call:
             return MAX_INTEGER
-        return self._most_events - self._journal.command_event_count
+        return self._most_events - self._writer.command_event_count
 
     def _why_ending(self, order: Order) -> Reason | None:
         """None unless the live order is ending. So it is if another order of its list is."""
@@ -177,8 +177,8 @@ class Level5(Level5Rules):
 
     def _end(self, order: Order, reason: Reason) -> None:
         status = EXPIRED if reason is Reason.EXPIRED else CANCELED
-        end_order(order, status, reason, self._books[order.symbol], self._registry, self._journal)
-        self._journal.note_long_work()
+        end_order(order, status, reason, self._books[order.symbol], self._registry, self._writer)
+        self._writer.note_long_work()
 
     def cancel_groups(self, groups: list[OrderGroup], reason: Reason) -> int:
         count, merged = 0, MergedGroups(groups)
@@ -190,7 +190,7 @@ class Level5(Level5Rules):
             if group.count > 0:
                 count += group.count
                 self._leave_over(group, reason)
-                self._journal.note_long_work()
+                self._writer.note_long_work()
         return count
 
     def _leave_over(self, group: OrderGroup, reason: Reason) -> None:
@@ -220,18 +220,18 @@ class Level5(Level5Rules):
             for order in book.live_orders():
                 if order.is_live:
                     self.end_if_ending(order)
-                self._journal.note_long_work()
+                self._writer.note_long_work()
 
     # A3: many stops.
 
     def run_due_orders(self, book: OrderBook) -> None:
         if book.place in self.behind:
             return
-        journal = self._journal
-        room: int = MAX_INTEGER if journal.is_call else self._most_events
-        queue, began_at = _LimitedQueue(book, self._registry, journal, room), journal.event_count
+        writer = self._writer
+        room: int = MAX_INTEGER if writer.is_call else self._most_events
+        queue, began_at = _LimitedQueue(book, self._registry, writer, room), writer.event_count
         queue.take_due()
-        while queue.waiting and journal.event_count - began_at < room:
+        while queue.waiting and writer.event_count - began_at < room:
             due = queue.waiting.popleft()
             order = due if isinstance(due, Order) else due.orders[0]
             if not (order.is_live and self.end_if_ending(order)):
@@ -249,13 +249,13 @@ class Level5(Level5Rules):
     def go_on(self) -> None:
         for place in sorted(self.behind):
             if self._room > 0:
-                run_due_orders(self.behind.pop(place), self._registry, self._journal)
+                run_due_orders(self.behind.pop(place), self._registry, self._writer)
         self._cancel_left_over()
 
     def finish(self, state: State) -> None:
         """A4. Call this when the exchange has a higher level."""
         self._most_events = MAX_INTEGER
-        expire_orders(state, self._journal.time)
+        expire_orders(state, self._writer.time)
         self._cancel_left_over()
         self.go_on()
 
@@ -277,7 +277,7 @@ class Level5(Level5Rules):
 
     def restore(self, unfinished: dict[str, Unfinished]) -> None:
         """Call this when all orders have their groups."""
-        self._expired_until = self._journal.time
+        self._expired_until = self._writer.time
         for symbol, (is_behind, ending) in unfinished.items():
             if is_behind:
                 self.behind[self._books[symbol].place] = self._books[symbol]
@@ -304,8 +304,8 @@ class _LimitedQueue(DueOrders):
 
     __slots__ = ("_best_prices", "places")
 
-    def __init__(self, book: OrderBook, registry: OrderRegistry, journal: Journal, places: int) -> None:
-        super().__init__(book, registry, journal)
+    def __init__(self, book: OrderBook, registry: OrderRegistry, writer: EventWriter, places: int) -> None:
+        super().__init__(book, registry, writer)
         self.places = places
         self._best_prices: dict[int, int] = {}
         """Of the stops that trailed, by order id."""

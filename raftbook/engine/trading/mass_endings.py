@@ -11,7 +11,7 @@ from raftbook.vocabulary.codes import CANCELED, EXPIRED
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.order import OrderGroup
+    from raftbook.engine.state.account import OrderGroup
     from raftbook.engine.state.state import State
 
 _AT_A_TIME: Final = 10_000
@@ -20,24 +20,24 @@ _AT_A_TIME: Final = 10_000
 
 def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int:
     """Cancel their orders by order id, each with its list. Returns how many have ended. O(log groups) for each."""
-    registry, journal = state.registry, state.journal
+    registry, writer = state.registry, state.writer
     if registry.level5 is not None:
         return registry.level5.cancel_groups(groups, reason)
-    before, merged = journal.event_count, MergedGroups(groups)
+    before, merged = writer.event_count, MergedGroups(groups)
     while (order := merged.first()) is not None:
-        end_order(order, CANCELED, reason, state.books[order.symbol], registry, journal)
-        journal.note_long_work()
-    return journal.event_count - before
+        end_order(order, CANCELED, reason, state.books[order.symbol], registry, writer)
+        writer.note_long_work()
+    return writer.event_count - before
 
 
 def expire_orders(state: State, time: int) -> None:
     """End those whose expiry is at most this time, by expiry and order id."""
-    registry, journal = state.registry, state.journal
+    registry, writer = state.registry, state.writer
     if registry.level5 is not None:
         registry.level5.expire_orders(time)
         return
     while due := registry.expiries.due(time, _AT_A_TIME):
         for order in due:
             if order.is_live:  # It may have ended with another order of its list.
-                end_order(order, EXPIRED, Reason.EXPIRED, state.books[order.symbol], registry, journal)
-                journal.note_long_work()
+                end_order(order, EXPIRED, Reason.EXPIRED, state.books[order.symbol], registry, writer)
+                writer.note_long_work()

@@ -46,9 +46,10 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.event_writer import Journal
-    from raftbook.engine.state.order import Order, PriceLevel
+    from raftbook.engine.state.event_writer import EventWriter
+    from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import BookSide, OrderBook
+    from raftbook.engine.state.price_level import PriceLevel
     from raftbook.engine.state.registry import OrderRegistry
 
 # Compiled, a module's own Final is found at once; an enum's member is looked up each time.
@@ -57,13 +58,13 @@ _BY_IOC: Final = Reason.IOC
 _NO_LIQUIDITY: Final = Reason.NO_LIQUIDITY
 
 
-def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def arrive(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Trade the order, then let its remainder rest or cancel it. In an auction, the order waits.
 
     O(log levels) for each trade, and for the remainder. `fok` looks ahead first (`_can_fill`).
     """
     if book.phase == AUCTION:
-        _gather(order, book, registry, journal)
+        _gather(order, book, registry, writer)
         return
     time_in_force = order.time_in_force
     remainder_reason: Reason | None = None
@@ -73,29 +74,29 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, journal: Jour
         obstacle: Reason | None = None
         if registry.level5 is not None:
             obstacle = registry.level5.why_it_cannot_trade(order, makers, limit_rank, book)
-        elif time_in_force == FOK and not _can_fill(order, makers, limit_rank, book, registry, journal):
+        elif time_in_force == FOK and not _can_fill(order, makers, limit_rank, book, registry, writer):
             obstacle = _BY_FOK
         if obstacle is not None:
-            _cancel_remainder(order, obstacle, book, registry, journal)
+            _cancel_remainder(order, obstacle, book, registry, writer)
             return
-        stopped_by = _trade(order, makers, limit_rank, book, registry, journal)
+        stopped_by = _trade(order, makers, limit_rank, book, registry, writer)
         if order.leaves_quantity == 0:
             if order.status == OPEN:
-                _end_taker(order, book, registry, journal)
+                _end_taker(order, book, registry, writer)
             return
         if stopped_by is not None:
             if stopped_by is Reason.OUT_OF_RANGE or stopped_by is Reason.TOO_MANY_MATCHES:
-                _cancel_remainder(order, stopped_by, book, registry, journal)
+                _cancel_remainder(order, stopped_by, book, registry, writer)
                 return
             if stopped_by is Reason.VOLATILITY:
-                journal.status_changed(book, AUCTION, stopped_by)
+                writer.status_changed(book, AUCTION, stopped_by)
             remainder_reason = stopped_by
     elif time_in_force == FOK:
         remainder_reason = _BY_FOK
     if order.price == NONE or time_in_force in (IOC, FOK) or order.order_type == STOP:
-        _cancel_remainder(order, remainder_reason or why_it_cannot_rest(order), book, registry, journal)
+        _cancel_remainder(order, remainder_reason or why_it_cannot_rest(order), book, registry, writer)
     else:
-        _rest(order, book, registry, journal)
+        _rest(order, book, registry, writer)
 
 
 def why_it_cannot_rest(order: Order) -> Reason:
@@ -116,44 +117,44 @@ def waits_for_uncross(order: Order) -> bool:
     return price != NONE and (order.time_in_force == IOC or order.order_type == STOP)
 
 
-def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """It has traded its whole quantity. An order for an amount is not filled if that was all that the book had."""
     if order.entered is not None and order.entered.cut_short is not None:
-        _cancel_remainder(order, order.entered.cut_short, book, registry, journal)
+        _cancel_remainder(order, order.entered.cut_short, book, registry, writer)
     else:
         registry.close(order, FILLED)
-        journal.filled(order)
+        writer.filled(order)
 
 
-def _gather(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def _gather(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Wait for the uncross."""
     assert order.time_in_force != FOK, "a fok is refused in an auction"
-    _rest(order, book, registry, journal)
+    _rest(order, book, registry, writer)
     if order.status == OPEN and waits_for_uncross(order):
         book.until_uncross[order.order_id] = order
 
 
-def _rest(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def _rest(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Put the order into the book, or cancel it if its notional or all quantities at its price could exceed 64 bits.
 
     New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
     to an elected stop, and to an exit. O(1), O(log levels) at a new price.
     """
     if book.listing.forbids_self_trades:
-        before_resting(order, book, registry, journal)
+        before_resting(order, book, registry, writer)
         if order.status != OPEN:
             return
     side = book.side_of(order.side)
     if order.price != NONE and (order.notional != 0 or order.stop_price != NONE or order.tail is not None):
         level = side.level_at(order.price)
         if not order.notional_fits() or (level is not None and not level.has_room_for(order.leaves_quantity)):
-            _cancel_remainder(order, Reason.OUT_OF_RANGE, book, registry, journal)
+            _cancel_remainder(order, Reason.OUT_OF_RANGE, book, registry, writer)
             return
     side.add(order)
 
 
 def _trade(
-    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, journal: Journal
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> Reason | None:
     """Trade with the first order at the best price until nothing is left, or nothing within reach.
 
@@ -178,9 +179,9 @@ def _trade(
                 return Reason.TOO_MANY_MATCHES
             if level5.end_if_ending(maker):
                 continue
-        journal.note_long_work()
+        writer.note_long_work()
         if prevents and maker.account is taker.account:
-            prevent_self_trade(taker, maker, book, registry, journal)
+            prevent_self_trade(taker, maker, book, registry, writer)
             if taker.status != OPEN:
                 return None
             continue
@@ -196,29 +197,29 @@ def _trade(
         book.last_trade = price
         if settlement is not None:
             settle(settlement, maker, taker, price, quantity)
-        journal.traded(book, maker, taker, price, quantity, in_auction=False)
+        writer.traded(book, maker, taker, price, quantity, in_auction=False)
         if maker.order_list is not None or taker.order_list is not None:
-            tell_lists(maker, taker, book, registry, journal)
-        after_fill(maker, level, makers, book, registry, journal)
+            tell_lists(maker, taker, book, registry, writer)
+        after_fill(maker, level, makers, book, registry, writer)
     return None
 
 
 def after_fill(
-    order: Order, level: PriceLevel, side: BookSide, book: OrderBook, registry: OrderRegistry, journal: Journal
+    order: Order, level: PriceLevel, side: BookSide, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> None:
     """A waiting order has traded: it ends if nothing is left, and an iceberg shows its next tip."""
     if order.leaves_quantity == 0:
         side.remove(order)
         registry.close(order, FILLED)
-        journal.filled(order)
+        writer.filled(order)
     elif order.leaves_quantity == order.hidden_quantity:
         level.refresh(order)
-        registry.limits.use(order.account.name, LOOKS_OF_A_TIP, journal.time)
-        journal.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
+        registry.limits.use(order.account.name, LOOKS_OF_A_TIP, writer.time)
+        writer.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
 
 
 def _can_fill(
-    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, journal: Journal
+    taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> bool:
     """Whether the whole quantity would trade now. If not, the account pays for the search.
 
@@ -231,7 +232,7 @@ def _can_fill(
         return False
     if _search(taker, makers, limit_rank, book, registry):
         return True
-    registry.limits.use(name, registry.looks - looks_before, journal.time)
+    registry.limits.use(name, registry.looks - looks_before, writer.time)
     return False
 
 
@@ -281,6 +282,8 @@ def _search(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, re
     return False
 
 
-def _cancel_remainder(order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def _cancel_remainder(
+    order: Order, reason: Reason, book: OrderBook, registry: OrderRegistry, writer: EventWriter
+) -> None:
     """End an order that is in no book."""
-    end_order(order, CANCELED, reason, book, registry, journal)
+    end_order(order, CANCELED, reason, book, registry, writer)

@@ -31,8 +31,8 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.event_writer import Journal
-    from raftbook.engine.state.order import OrdersInBook
+    from raftbook.engine.state.account import OrdersInBook
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
 
@@ -40,7 +40,9 @@ _SELF_TRADE: Final = Reason.SELF_TRADE
 _SPARE_PLACES: Final = 16
 
 
-def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def prevent_self_trade(
+    taker: Order, maker: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter
+) -> None:
     """The best maker is the taker's own: one of the two, or both, are canceled or reduced, the maker first. O(1)."""
     mode = taker.self_trade_prevention
     cancels_maker = mode in (CANCEL_OLDEST, CANCEL_BOTH)
@@ -51,25 +53,25 @@ def prevent_self_trade(taker: Order, maker: Order, book: OrderBook, registry: Or
         cancels_maker = maker.leaves_quantity == decrement
         cancels_taker = taker.leaves_quantity == decrement
     if cancels_maker:
-        end_order(maker, CANCELED, _SELF_TRADE, book, registry, journal, taker.order_id)
+        end_order(maker, CANCELED, _SELF_TRADE, book, registry, writer, taker.order_id)
     elif decrement > 0:
         assert maker.level is not None
         maker.keep_entered_terms()
         maker.level.reduce(maker, decrement)
         maker.resize(maker.quantity - decrement, maker.display_quantity)
-        journal.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
-        end_others(maker, CANCELED, _SELF_TRADE, book, registry, journal, taker.order_id)
+        writer.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
+        end_others(maker, CANCELED, _SELF_TRADE, book, registry, writer, taker.order_id)
     if cancels_taker:
-        end_order(taker, CANCELED, _SELF_TRADE, book, registry, journal, maker.order_id)
+        end_order(taker, CANCELED, _SELF_TRADE, book, registry, writer, maker.order_id)
     elif decrement > 0:
         taker.keep_entered_terms()
         taker.leaves_quantity -= decrement
         taker.resize(taker.quantity - decrement, taker.display_quantity)
-        journal.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
-        end_others(taker, CANCELED, _SELF_TRADE, book, registry, journal, maker.order_id)
+        writer.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
+        end_others(taker, CANCELED, _SELF_TRADE, book, registry, writer, maker.order_id)
 
 
-def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """The order is about to join a book that forbids self-trades. It may have ended afterwards."""
     assert order.group is not None, "a live order has a group"
     if book.phase != AUCTION:
@@ -77,11 +79,11 @@ def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, journ
     elif registry.level5 is not None:
         registry.level5.prevent_self_trades_in_auction(order, book)
     else:
-        _prevent_self_trades_in_auction(order, order.group.in_book, book, registry, journal)
+        _prevent_self_trades_in_auction(order, order.group.in_book, book, registry, writer)
 
 
 def _prevent_self_trades_in_auction(
-    order: Order, in_book: OrdersInBook, book: OrderBook, registry: OrderRegistry, journal: Journal
+    order: Order, in_book: OrdersInBook, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> None:
     """The order meets the orders of its account that it crosses, by price. O(log own orders) for each, amortized.
 
@@ -93,8 +95,8 @@ def _prevent_self_trades_in_auction(
         if not isinstance(own, Order) or not _is_in_book(own) or _turn(own) != others[0]:
             heappop(others)
         elif cross(order, own):
-            prevent_self_trade(order, own, book, registry, journal)
-            journal.note_long_work()
+            prevent_self_trade(order, own, book, registry, writer)
+            writer.note_long_work()
         else:
             break
     if order.status == OPEN:

@@ -2,7 +2,7 @@
 """Settlement: whether an order is paid for, what a market order would trade for an amount, and what a trade moves.
 
 This is for instruments that have assets. An order holds money while it waits, in the book or among the stops
-(order.py). While an order arrives, nobody else can use what it needs, so it need not hold anything.
+(price_level.py). While an order arrives, nobody else can use what it needs, so it need not hold anything.
 
 Every amount is in units of its asset. `add_instrument` has seen to it that a lot, and a tick times a lot, are whole
 numbers of them.
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
     from raftbook.engine.instrument.contract import Contract, Exposure
     from raftbook.engine.instrument.listing import Listing
-    from raftbook.engine.state.order import Account, Order
+    from raftbook.engine.state.account import Account
+    from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import Request
 

@@ -29,7 +29,7 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.types import Reason, row_of
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.event_writer import Journal
+    from raftbook.engine.state.event_writer import EventWriter
     from raftbook.engine.state.order import OrderList
     from raftbook.engine.state.order_book import Ladder, OrderBook
     from raftbook.engine.state.registry import OrderRegistry
@@ -43,7 +43,7 @@ def await_trigger(stop: Order, book: OrderBook) -> None:
     book.stops_of(stop).add_at(max(0, stop.stop_price), stop)
 
 
-def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Of the orders of a list, the stops begin to wait, and then the other one arrives. Inactive ones do neither."""
     for order in orders:
         if order.status == UNTRIGGERED:
@@ -52,12 +52,12 @@ def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, journal
         if order.status != OPEN:
             continue
         if order.post_only and book.phase == TRADING and book.opposite_of(order.side).reaches(order.price):
-            end_order(order, CANCELED, Reason.POST_ONLY_WOULD_TRADE, book, registry, journal)
+            end_order(order, CANCELED, Reason.POST_ONLY_WOULD_TRADE, book, registry, writer)
         else:
-            arrive(order, book, registry, journal)
+            arrive(order, book, registry, writer)
 
 
-def run_due_orders(book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+def run_due_orders(book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Run the exits that are due and the stops whose condition holds, until there are no more.
 
     O(1) if there are none, else O(log stops) for each, and what it costs as an arriving order.
@@ -67,7 +67,7 @@ def run_due_orders(book: OrderBook, registry: OrderRegistry, journal: Journal) -
     if registry.level5 is not None:
         registry.level5.run_due_orders(book)
         return
-    queue = DueOrders(book, registry, journal)
+    queue = DueOrders(book, registry, writer)
     queue.take_due()
     while queue.waiting:
         queue.run(queue.waiting.popleft())
@@ -82,29 +82,29 @@ def first_reached(stops: Ladder, last_price: int) -> Order | None:
 class DueOrders:
     """The stops and lists whose turn comes in this command."""
 
-    __slots__ = ("_journal", "_registry", "book", "waiting")
+    __slots__ = ("_registry", "_writer", "book", "waiting")
 
-    def __init__(self, book: OrderBook, registry: OrderRegistry, journal: Journal) -> None:
+    def __init__(self, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
         self.book = book
         self._registry = registry
-        self._journal = journal
+        self._writer = writer
         self.waiting: deque[Order | OrderList] = deque()
 
     def run(self, due: Order | OrderList) -> None:
-        book, registry, journal = self.book, self._registry, self._journal
-        journal.note_long_work()
+        book, registry, writer = self.book, self._registry, self._writer
+        writer.note_long_work()
         if not isinstance(due, Order):
             exits = [*due.orders]
             for order in exits:
                 book.withdraw(order)
                 order.status = UNTRIGGERED if row_of(order.order_type).is_stop else OPEN
-                journal.order_event(ORDER_ACTIVATED, book, order, None, NONE)
-            start(exits, book, registry, journal)
+                writer.order_event(ORDER_ACTIVATED, book, order, None, NONE)
+            start(exits, book, registry, writer)
         elif due.status == UNTRIGGERED:  # Otherwise the other order of its pair came first.
             due.status = OPEN
-            journal.order_event(ORDER_TRIGGERED, book, due, None, NONE)
-            cancel_partner(due, book, registry, journal)
-            arrive(due, book, registry, journal)
+            writer.order_event(ORDER_TRIGGERED, book, due, None, NONE)
+            cancel_partner(due, book, registry, writer)
+            arrive(due, book, registry, writer)
 
     def take_due(self) -> None:
         book = self.book
@@ -115,7 +115,7 @@ class DueOrders:
 
     def takes_another(self) -> bool:
         """Called for each stop or list that is due. Only the queue of level5.py can be full."""
-        self._journal.note_long_work()
+        self._writer.note_long_work()
         return True
 
     def take_from(self, trail: Trail, stop: Order) -> None:
@@ -123,7 +123,7 @@ class DueOrders:
 
     def _take_elected(self, last_price: int) -> None:
         """Look at the last trade. The trailing stops whose stop price it has reached start to trail."""
-        book, journal = self.book, self._journal
+        book, writer = self.book, self._writer
         elected: list[tuple[tuple[int, int], Order]] = []
         starting: list[Order] = []
         for stop in self._take_reached(book.stops_above, last_price) + self._take_reached(book.stops_below, last_price):
@@ -133,10 +133,10 @@ class DueOrders:
                 elected.append((_turn(stop, stop.stop_price, last_price), stop))
         if starting:
             for stop in sorted(starting, key=attrgetter("arrival")):
-                stop.set_trailing_since(journal.time)
+                stop.set_trailing_since(writer.time)
                 book.trail_of(stop).add(stop, last_price)
-                journal.order_event(ORDER_RESTATED, book, stop, Reason.TRAILING, NONE)
-                journal.note_long_work()
+                writer.order_event(ORDER_RESTATED, book, stop, Reason.TRAILING, NONE)
+                writer.note_long_work()
         for trail in (book.buy_trail, book.sell_trail):
             trail.follow(last_price)
             while (reached := trail.reached(last_price)) is not None and self.takes_another():

@@ -24,8 +24,9 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
 from raftbook.engine.instrument.listing import Leg
-from raftbook.engine.state.order import Terms, number_in, trigger_of
+from raftbook.engine.state.order import trigger_of
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
+from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
 from raftbook.engine.trading.settlement import (
     ANY_QUANTITY,
@@ -75,10 +76,11 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.listing import Listing, Settlement
-    from raftbook.engine.state.order import Order, Tail
+    from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.request import Request
+    from raftbook.engine.state.terms import Tail
     from raftbook.vocabulary.types import OrderTypeRow
 
 _INVALID: Final = -3
@@ -188,7 +190,7 @@ def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Or
 
 def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> bool:
     """Whether the price may be the floor or the cap. That is for an order that joins an auction at once."""
-    if book.phase != AUCTION or request.feature_level < CLEARING_LEVEL:
+    if book.phase != AUCTION or request.level.number < CLEARING_LEVEL:
         return False
     if replaced is None:
         return request.order_type == LIMIT and not request.is_exit
@@ -230,7 +232,7 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
         return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
     # The search sees hidden quantity. So it reaches no further than the account could trade.
     unaffordable = ANY_QUANTITY
-    is_bounded = request.feature_level >= ACCOUNT_LIMITS_LEVEL
+    is_bounded = request.level.number >= ACCOUNT_LIMITS_LEVEL
     if is_bounded and buys:
         refusal = refusal_without_funds(settlement, request.known_account, BUY, amount, 0)
         if refusal is not None:
@@ -255,7 +257,7 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
         terms.spend = amount
     entered = terms.keep_as_entered()
     terms.quantity = quantity
-    if not is_used_up and request.feature_level >= UNSPENT_AMOUNT_LEVEL:
+    if not is_used_up and request.level.number >= UNSPENT_AMOUNT_LEVEL:
         entered.cut_short = reason
     return None
 
@@ -454,7 +456,7 @@ def _entered(request: Request, name: str) -> Number:
 
 def _price_refusal(name: str, request: Request, listing: Listing) -> Refusal:
     bounds = "be above {} and below {}"
-    if name == "price" and request.feature_level >= CLEARING_LEVEL:
+    if name == "price" and request.level.number >= CLEARING_LEVEL:
         bounds += "; only an auction takes these two prices, and not for a stop or an exit"
     return refusal_of_price(name, _entered(request, name), listing, bounds)
 
@@ -596,7 +598,7 @@ def _shape_of_stop(request: Request, row: OrderTypeRow, book: OrderBook) -> Refu
     elif request.stop_price <= 0 and not book.listing.is_contract:
         return _invalid("stop_price must be above zero")
     if not row.has_price and request.side == BUY and book.listing.is_spot:
-        if request.feature_level < BUYING_STOPS_LEVEL:
+        if request.level.number < BUYING_STOPS_LEVEL:
             return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
         if request.stop_price == NONE and book.last_trade == NONE:
             return _invalid("before the first trade, nobody knows what this stop would cost; give it a stop_price")

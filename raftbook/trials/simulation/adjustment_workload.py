@@ -65,7 +65,7 @@ class AdjustmentFlow:
         """One of the last trades of an instrument. Now and then, it is a trade that the node does not know."""
         traded = [book for book in exchange.books.values() if book.trades]
         if not traded or self._draw.random() < 0.1:
-            return commands.CorrectTrade(exchange.journal.last_trade_id + 1, _WHY)
+            return commands.CorrectTrade(exchange.writer.last_trade_id + 1, _WHY)
         book = self._draw.choice(traded)
         trade = decode_trade(self._draw.choice(book.trades[-5:]))
         return with_trade(commands.CorrectTrade(trade.trade_id, _WHY), trade, book.instrument)

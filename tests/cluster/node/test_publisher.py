@@ -7,7 +7,8 @@ import asyncio
 import pytest
 
 from raftbook.cluster.node.publisher import Publisher
-from raftbook.engine.state.event_writer import Journal
+from raftbook.engine.state.event_writer import EventWriter
+from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import NO_ORIGIN
@@ -29,16 +30,16 @@ class Node:
 
     def execute_runs(self, *runs: tuple[str, int, int]) -> list[Execution]:
         """Of one entry: origin, first sequence and count of each."""
-        journal = Journal()
-        journal.begin(1, 1)
+        writer = EventWriter(FeatureLevel(1))
+        writer.begin(1, 1)
         for origin, first_sequence, count in runs:
             for _ in range(count):
-                journal.ticked()
-                journal.end_command(None)
-            journal.end_run(origin, first_sequence, count)
+                writer.ticked()
+                writer.end_command(None)
+            writer.end_run(origin, first_sequence, count)
             if origin != NO_ORIGIN:
                 self.watermarks[origin] = first_sequence + count - 1
-        result = journal.end()
+        result = writer.end()
         self.publisher.executed(result, self.watermarks)
         return list(result)
 

@@ -40,7 +40,7 @@ def trading(written):
     written.enter(ACME)
     written.enter_orders(40)
     assert len(list(written.folder.glob("log-*"))) > 2
-    assert written.state.exchange.journal.last_trade_id > 0
+    assert written.state.exchange.writer.last_trade_id > 0
     return written
 
 

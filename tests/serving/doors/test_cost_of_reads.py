@@ -144,7 +144,7 @@ async def market(size: int) -> MemoryNode:
     entries.append([service.config.nodes[0].to_command()._replace(signing_key=service.signer.logged_key)])
     for commands in entries:
         assert all(report.execution.accepted for report in await service.submissions.submit(commands, wait_s=1))
-    assert service.state.exchange.journal.last_trade_id == 3 * size
+    assert service.state.exchange.writer.last_trade_id == 3 * size
     return service
 
 

@@ -229,7 +229,7 @@ async def test_a_signed_fill_that_is_not_on_the_tape_stops_the_instance(venue):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     for node in venue.nodes.values():
-        node.state.exchange.journal.tape.is_on = False
+        node.state.exchange.writer.tape.is_on = False
     venue.enter("alice buy 1 ACME @ 101 id=a")
     assert (await instance.fault()).code == "fill_not_public"
     assert "trade_id 1\n" in evidence(instance, "receipt")

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.cluster.replication.journal import Journal
 from raftbook.engine import Side, TimeInForce
-from raftbook.engine.state.order import PriceLevel
+from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.trading import matching
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.invariants import InvariantError

@@ -55,7 +55,7 @@ def test_an_entry_that_takes_seconds_keeps_the_leader(monkeypatch, leader_s, fol
                     stand_still(follower, followers_s)
                 leader.is_paused = True
                 for _ in range(round(100 * leader_s)):
-                    replica.state.exchange.journal.on_long_work()
+                    replica.state.exchange.writer.on_long_work()
                     cluster.run_for(0.01)
                 cluster.checks.node_resumed(leader)
                 cluster.scheduler.after(0, leader.resume)

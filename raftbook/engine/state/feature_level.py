@@ -1,0 +1,19 @@
+# Compiled with mypyc.
+"""The feature level, which decides the rules of an exchange."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+
+@final
+class FeatureLevel:
+    """The state has one, and only the state changes it. Its reader of requests and its writer of events share it."""
+
+    __slots__ = ("number",)
+
+    def __init__(self, number: i64) -> None:
+        self.number = number

@@ -1,0 +1,137 @@
+# Compiled with mypyc.
+"""The queue of the orders at one price."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, final
+
+from raftbook.engine.state.level_tree import Node
+from raftbook.vocabulary.codes import NONE
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.engine.state.order import Order
+    from raftbook.engine.state.recorder import ChangeRecorder
+
+
+@final
+class PriceLevel(Node):
+    """The queue of the orders at one price, longest waiting first.
+
+    `quantity` is what the orders show together, and `total` includes what they hide. Both may be beyond 64 bits: of
+    stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
+    needs (settlement.py). `better` and `worse` are the neighbours of the level on its side.
+
+    Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds and the
+    tape are made of these records, so they need no rule about any type of order. They name the queue by its `key`
+    (vocabulary/execution.py). `sign` is -1 for bids.
+    """
+
+    __slots__ = ("better", "head", "key", "order_count", "price", "quantity", "recorder", "tail", "worse")
+
+    def __init__(self, price: i64, sign: i64, recorder: ChangeRecorder) -> None:
+        self.price = price
+        self.rank = price * sign
+        self.total = 0
+        self.parent = None
+        self.better: PriceLevel | None = None
+        self.worse: PriceLevel | None = None
+        self.key: i64 = price
+        if sign < 0:
+            self.key = -1 - price
+        self.recorder = recorder
+        self.quantity: int = 0
+        self.order_count: i64 = 0
+        self.head: Order | None = None
+        self.tail: Order | None = None
+
+    def append(self, order: Order) -> None:
+        """Join the back of the queue. O(1)."""
+        last = self.tail
+        if last is None:
+            self.head = order
+        else:
+            last.next = order
+        order.previous = last
+        order.level = self
+        self.tail = order
+        # As variables of type int, which has no bounds, also where this is compiled.
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        self.quantity += shown
+        self.add_to_total(order.leaves_quantity)
+        self.order_count += 1
+        if self.recorder.is_on:
+            self.recorder.record(order.order_id, self.key, shown, shown, self.quantity, self.order_count)
+        if order.fees is not None:
+            order.hold()
+
+    def remove(self, order: Order) -> None:
+        """Leave the queue from any place in it. O(1)."""
+        before, after = order.previous, order.next
+        if before is None:
+            self.head = after
+        else:
+            before.next = after
+        if after is None:
+            self.tail = before
+        else:
+            after.previous = before
+        order.level = None
+        order.previous = None
+        order.next = None
+        shown: int = order.leaves_quantity - order.hidden_quantity
+        if order.leaves_quantity != 0:
+            self.quantity -= shown
+            self.add_to_total(-order.leaves_quantity)
+        self.order_count -= 1
+        if self.recorder.is_on:
+            self.recorder.record(order.order_id, self.key, NONE, -shown, self.quantity, self.order_count)
+        if order.held != 0 or order.exposure is not None:
+            order.release()
+
+    def has_room_for(self, quantity: int) -> bool:
+        """Whether all quantities at this price still fit 64 bits if this one is added."""
+        # Compiled, a comparison with MAX_INTEGER takes longer.
+        return (self.total + quantity) >> 63 == 0
+
+    def trade(self, order: Order, quantity: int) -> None:
+        """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
+        self.quantity -= quantity
+        self.add_to_total(-quantity)
+        if self.recorder.is_on:
+            shown = order.leaves_quantity - order.hidden_quantity
+            self.recorder.record_trade(order.order_id, self.key, shown, -quantity, self.quantity, self.order_count)
+
+    def reduce(self, order: Order, quantity: i64) -> None:
+        """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
+
+        The order keeps its place, and something to show. O(1).
+        """
+        assert order.level is self, "the order waits at another level"
+        assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
+        hidden: int = min(order.hidden_quantity, quantity)
+        shown: int = quantity - hidden
+        order.leaves_quantity -= quantity
+        order.hidden_quantity -= hidden
+        self.quantity -= shown
+        self.add_to_total(-quantity)
+        if shown != 0 and self.recorder.is_on:
+            left = order.leaves_quantity - order.hidden_quantity
+            self.recorder.record(order.order_id, self.key, left, -shown, self.quantity, self.order_count)
+        if order.fees is not None:
+            order.hold()
+
+    def refresh(self, order: Order) -> None:
+        """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
+        self.remove(order)
+        order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
+        self.append(order)
+
+    def __iter__(self) -> Iterator[Order]:
+        """Every order, longest waiting first."""
+        order = self.head
+        while order is not None:
+            yield order
+            order = order.next

@@ -1,0 +1,171 @@
+# Compiled with mypyc.
+"""What a new order asks for.
+
+Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from mypy_extensions import mypyc_attr
+
+from raftbook.vocabulary.codes import NONE, or_none
+from raftbook.vocabulary.commands import TAIL
+from raftbook.vocabulary.event_bytes import (
+    array_head,
+    decode_plain,
+    encode_plain,
+    without_unset,
+)
+from raftbook.vocabulary.events import SET_BY_ENGINE
+from raftbook.vocabulary.snapshot_rows import TermsRow
+from raftbook.vocabulary.types import PERCENT_DECIMALS, Number, with_lowest_terms
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+    from raftbook.vocabulary.snapshot_rows import OrderRow, PlainValue
+    from raftbook.vocabulary.types import Reason
+
+
+_FIELDS_BEFORE_TAIL: Final = 19
+"""The fields that every OrderState has."""
+HEAD: Final = array_head(_FIELDS_BEFORE_TAIL)
+_TAIL_NAMES: Final = [*SET_BY_ENGINE, *[field.name for field in TAIL]]
+
+
+@final
+class Tail:
+    """The later fields of an order: those that the engine sets, then commands.TAIL as entered, in lowest terms.
+
+    `fields` has those that are set, by name. `plain` has all up to the last of those, and `text` their bytes in events.
+    `head` begins an order with this tail. It is as long as that of any other order. A tail never changes.
+
+    `trailing_percent` is in hundredths of a percent, 0 if it has more decimals, and NONE without one.
+    """
+
+    __slots__ = ("fields", "head", "plain", "text", "trailing_percent")
+
+    def __init__(self, fields: dict[str, object]) -> None:
+        self.fields = {name: value for name, value in fields.items() if value is not None}
+        values = without_unset([fields.get(name) for name in _TAIL_NAMES], 0)
+        array = encode_plain(values)
+        self.plain: list[PlainValue] = decode_plain(array)
+        self.text = array[len(array_head(len(values))) :]
+        self.head = array_head(_FIELDS_BEFORE_TAIL + len(values))
+        percent = fields.get("trailing_percent")
+        self.trailing_percent: int = (percent.to_units(PERCENT_DECIMALS) or 0) if isinstance(percent, Number) else NONE
+
+
+def tail_of(order: object) -> Tail | None:
+    """The tail of a NewOrder or an OrderRow. None if none of its fields is set."""
+    values = without_unset([getattr(order, name, None) for name in _TAIL_NAMES], 0)
+    return Tail(dict(zip(_TAIL_NAMES, with_lowest_terms(values), strict=False))) if values else None
+
+
+def tail_with(tail: Tail | None, changes: dict[str, object]) -> Tail:
+    return Tail(changes if tail is None else {**tail.fields, **changes})
+
+
+def number_in(tail: Tail | None, name: str) -> int:
+    """A field that is an integer or a word, NONE if it is not set."""
+    value = None if tail is None else tail.fields.get(name)
+    return int(value) if isinstance(value, int) else NONE
+
+
+def entered_in(tail: Tail | None) -> list[PlainValue]:
+    """The part of `plain` that was entered."""
+    return [] if tail is None else tail.plain[len(SET_BY_ENGINE) :]
+
+
+@final
+@mypyc_attr(acyclic=True)
+class Terms:
+    """What an order asks for. `expire_time` is log time, ns.
+
+    If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that. If the engine
+    has worked out a term of a new order, `entered` has the terms as they were entered. Those say in `cut_short` why an
+    order for an amount cannot use all of it.
+    """
+
+    __slots__ = ("cut_short", "display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
+
+    def __init__(self, price: i64, quantity: i64, stop_price: i64, display_quantity: i64, expire_time: i64) -> None:
+        self.price = price
+        self.quantity = quantity
+        self.stop_price = stop_price
+        self.display_quantity = display_quantity
+        self.expire_time = expire_time
+        self.spend: i64 = NONE
+        self.entered: Terms | None = None
+        self.cut_short: Reason | None = None
+
+    def keep_as_entered(self) -> Terms:
+        """Call this before the engine sets a term."""
+        if self.entered is None:
+            self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+            self.entered.spend = self.spend
+        return self.entered
+
+    def row(self) -> list[PlainValue]:
+        """The terms in a snapshot."""
+        values: list[PlainValue] = [
+            or_none(self.price),
+            or_none(self.quantity),
+            or_none(self.stop_price),
+            or_none(self.display_quantity),
+            or_none(self.expire_time),
+        ]
+        return values if self.spend == NONE else [*values, self.spend]
+
+    def differs_in_quantity_alone(self, other: Terms) -> bool:
+        """Whether all but the quantity is the same."""
+        return (
+            self.price == other.price
+            and self.stop_price == other.stop_price
+            and self.display_quantity == other.display_quantity
+            and self.expire_time == other.expire_time
+        )
+
+
+class OrderRequest:
+    """What a new order says besides its account and its terms. request.py reads it from the log."""
+
+    __slots__ = (
+        "client_order_id",
+        "order_type",
+        "post_only",
+        "self_trade_prevention",
+        "side",
+        "symbol",
+        "tail",
+        "time_in_force",
+    )
+
+    def __init__(self) -> None:
+        self.symbol = ""
+        self.client_order_id = b""
+        self.side: i64 = NONE
+        self.order_type: i64 = NONE
+        self.time_in_force: i64 = NONE
+        self.post_only = False
+        self.self_trade_prevention: i64 = NONE
+        self.tail: Tail | None = None
+
+
+def terms_of(row: OrderRow | TermsRow) -> Terms:
+    terms = Terms(
+        _or_missing(row.price),
+        _or_missing(row.quantity),
+        _or_missing(row.stop_price),
+        _or_missing(row.display_quantity),
+        _or_missing(row.expire_time),
+    )
+    if isinstance(row, TermsRow) and row.spend is not None:
+        terms.spend = row.spend
+    return terms
+
+
+def _or_missing(value: int | None) -> int:
+    return NONE if value is None else value
