@@ -102,7 +102,7 @@ async def test_a_read_that_one_node_cannot_serve_is_served_by_another(lagging_an
     async def no_quorum(*, timeout_s):
         raise NoQuorumError("no majority answers")
 
-    monkeypatch.setattr(first, "barrier", no_quorum)
+    monkeypatch.setattr(first.submissions, "barrier", no_quorum)
 
     assert await client.orders(account="alice", consistency="linearizable") == []
     assert second.state.index > 1
@@ -120,7 +120,7 @@ async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and
     async def is_behind(index, *, timeout_s):
         raise NotReadyError(f"{index} was not applied in {timeout_s} s")
 
-    monkeypatch.setattr(first, "wait_applied", is_behind)
+    monkeypatch.setattr(first.submissions, "wait_applied", is_behind)
     trade_ids = []
     async for page in client.history("trades"):
         trade_ids += [trade["trade_id"] for trade in page]

@@ -195,7 +195,7 @@ class NodeService:
             on_disk_thread=self._writer.call,
         )
         self.submissions = self._new_submissions(
-            self.config, self._member, self.cluster, self._measurements, self.clock, self._schedule_step
+            self.config, self._member, self.cluster, self._measurements, self.clock, self._on_taken
         )
         self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock)
         self._handover_keeper = HandoverKeeper(
@@ -563,6 +563,10 @@ class NodeService:
         if lone_writes.needs_zeros():
             self._write_zeros()
         return True
+
+    def _on_taken(self) -> None:
+        self._pulse.work()
+        self._schedule_step()
 
     def _run(self, action: Callable[[], None]) -> None:
         self._pulse.work()

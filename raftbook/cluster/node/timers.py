@@ -33,7 +33,7 @@ class Timers:
         self._wakes_at = _NEVER
 
     def wake_by(self, due_at: float) -> None:
-        """An earlier time that was named stays."""
+        """Calls `on_due` at `due_at`, unless an earlier call is planned."""
         if due_at < self._wakes_at:
             if self._waking is not None:
                 self._waking.cancel()

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Gives committed entries to the replicated state, a slice of time at once."""
+"""Gives committed entries to the replicated state, for a limited time in each call."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Applier:
         self._long_work_at = self._clock()
 
     def apply_up_to(self, limit: int) -> float:
-        """Stops after `apply_slice_s`. Returns for how many seconds peers may be silent, since they apply the same."""
+        """Stops after `apply_slice_s`. Returns how many seconds peers may be silent while they apply these entries."""
         core, began_at = self._core, self._clock()
         while core.applied_index < limit:
             index = core.applied_index + 1

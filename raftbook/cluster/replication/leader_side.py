@@ -96,7 +96,7 @@ class LeaderSide:
         self._core.step_down()
 
     def before_tick(self) -> None:
-        """Of a leader, before the core looks whether a majority still answers."""
+        """Excuses slow peers, or resigns if the disk stalls. A leader calls it before the core counts answers."""
         if self._voter_side.is_patient:
             self._core.excuse_silence()
         if len(self._electorate.voters) > 1 and self._disk.stalls:
@@ -178,7 +178,7 @@ class LeaderSide:
             self._transport.flush()
 
     def show_leadership(self) -> None:
-        """Says that this member still leads, without a look at the log."""
+        """Says that this member still leads."""
         self._transport.send_many(
             self._electorate.connected_voters, CommitNotice(self._core.term, self._core.durable_commit_index)
         )

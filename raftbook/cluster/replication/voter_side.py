@@ -110,7 +110,7 @@ class VoterSide:
     # The election timer.
 
     def tick(self) -> None:
-        """Of a member that does not lead."""
+        """Asks for votes if no leader was heard in time. Call it only while this member does not lead."""
         if self._clock() >= self.election_at:
             self.postpone_election()
             self._core.forget_leader()

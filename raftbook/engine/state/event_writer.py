@@ -578,7 +578,7 @@ class EventWriter:
         self, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
         """`order` is the order that had the fill, if it is still known."""
-        self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))
+        self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))  # Without msgspec.
         if self.observer is not None:
             self.observer.fill_corrected(self, event, fill, command, order)
 

@@ -205,9 +205,8 @@ class Node:
         accounts = [account for account in exchange.funds.transfers if account not in TRADERS]
         orders = [order for account in accounts for order in exchange.orders(account, open_only=False)[-_ORDERS_TOLD:]]
         latest = sorted(orders, key=lambda order: order.order_id)[-_ORDERS_TOLD:]
-        return [_told(order, exchange.instruments[order.symbol]) for order in latest], [
-            *self._service.submissions.refusals
-        ]
+        refusals = [*self._service.submissions.refusals]
+        return [_told(order, exchange.instruments[order.symbol]) for order in latest], refusals
 
 
 def _told(order: OrderState, instrument: Instrument) -> str:

@@ -79,10 +79,18 @@ class SandboxSubmissions(Submissions):
         self._open_accounts([step for step, _ in steps])
         return super().enter_for_session(account, steps)
 
+    async def submit_own(self, commands: Sequence[Command]) -> list[Report]:
+        """For the sandbox's own commands. They open no account, and their refusals are not kept."""
+        return await super().submit(commands, wait_s=WAIT_S)
+
+    def enter_own(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> None:
+        """As `submit_own`, without waiting."""
+        super().enter(commands, on_reports)
+
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand]) -> None:
         """The commands of one node are executed in their order, so the money is there first."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
-            super().enter(deposits, lambda _: None)
+            self.enter_own(deposits, lambda _: None)
 
     def _note_refusals(self, reports: Sequence[Report]) -> None:
         for report in reports:
@@ -137,7 +145,7 @@ class SandboxService(NodeService):
         await self._wait_for_refill()
         if not commands:
             return True
-        reports = await Submissions.submit(self.submissions, commands, wait_s=WAIT_S)
+        reports = await self.submissions.submit_own(commands)
         return reports[-1].execution is not None
 
     @contextlib.asynccontextmanager
@@ -170,7 +178,7 @@ class SandboxService(NodeService):
 
         if commands:
             with contextlib.suppress(RaftbookError):  # The node takes no commands now. The next trade tries again.
-                Submissions.enter(self.submissions, commands, reported)
+                self.submissions.enter_own(commands, reported)
                 self._refilled.clear()
 
     async def _wait_for_refill(self) -> None:

@@ -184,9 +184,8 @@ class NodeDesk(Desk):
         sequence = service.submissions.enter_for_session("", [(command, None)])
         execution = None
         with contextlib.suppress(NotHeldError):
-            execution = (await service.submissions.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S))[
-                0
-            ].execution
+            (report,) = await service.submissions.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S)
+            execution = report.execution
         if execution is None:
             raise OutcomeUnknownError(
                 "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"

@@ -14,6 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import RankingConfig
+from raftbook.cluster.node.timers import Timers
 from raftbook.formats.json import command_from_json, dumps
 from raftbook.records.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.sandbox.memory.history import MemoryHistory
@@ -223,7 +224,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
 @pytest.mark.interpreted
 @pytest.mark.campaign
 async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer(monkeypatch):
-    monkeypatch.setattr(MemoryNode, "_on_timer", lambda *_: None)  # Its work would count for a read, on a slow machine.
+    monkeypatch.setattr(Timers, "_on_timer", lambda *_: None)  # Its work would count for a read, on a slow machine.
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
     faster_than_the_market, without_the_answer = set(), set()
     for name, before in small.items():

@@ -51,7 +51,7 @@ class TestPickle:
             assert follower.status.last_index == index
             leader.kill()
             cluster.others(leader, follower)[0].kill()
-            follower.raft._core.raise_commit_index(index)
+            follower.raft._core.commit(index)
             cluster.checks.needs_durability = False
             cluster.run_for(0.5)
             assert follower.raft.applied_index == index

@@ -21,7 +21,6 @@ from tests.support.keyed_venue import (
     READER,
     assert_refused,
 )
-from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import order
 
 
@@ -94,11 +93,11 @@ async def test_a_key_that_is_revoked_while_its_node_catches_up_enters_nothing(ve
 
 @pytest.mark.parametrize("path", ["/v1/balances", "/v1/orders", "/v1/fills"])
 async def test_a_key_that_is_revoked_while_its_read_waits_sees_nothing(venue, monkeypatch, path):
-    async def revoke_first(_service: MemoryNode, _index: int, *, timeout_s: float) -> None:
+    async def revoke_first(_index: int, *, timeout_s: float) -> None:
         assert timeout_s > 0
         await venue.submit(RevokeKey(ALICE.key_id))
 
-    monkeypatch.setattr(MemoryNode, "wait_applied", revoke_first)
+    monkeypatch.setattr(venue.service.submissions, "wait_applied", revoke_first)
     async with venue.client(ALICE) as client:
         response = await client.get(path, params={"at_least": venue.service.state.index + 1})
     assert_refused(response, 401, "key_revoked")
