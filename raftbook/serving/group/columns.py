@@ -35,6 +35,8 @@ _SPELLINGS: Final = {
 }
 """The accounts of earlier imports follow from these. Add no word, since `usual_places` must stay as it is."""
 _FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
+_LATER_FIELDS: Final = {"lastfirst": "name"}
+"""Releases up to 0.4 have not read these. PowerSchool has `LastFirst`."""
 _OF_NAMES: Final = ("name", "first", "last")
 _NAMEABLE: Final = (*_OF_NAMES, "email", "id")
 _FILLERS: Final = re.compile(
@@ -59,7 +61,7 @@ def usual_field(name: str) -> str | None:
 def _field_asked_for(name: str) -> str | None:
     """`name` for `What is your name?`."""
     bare = plain_name(_FILLERS.sub("", anyascii(name[:200]).lower().replace("_", " ")))
-    return usual_field(name) or (None if bare in _ROLES else usual_field(bare))
+    return usual_field(name) or (None if bare in _ROLES else usual_field(bare)) or _LATER_FIELDS.get(bare)
 
 
 def usual_names(cells: Iterable[str]) -> int:
@@ -261,13 +263,15 @@ class Columns:
         """In GitHub Classroom, `name` is from a profile that its owner can change. The teacher sets `identifier`."""
         free = {plain_name(self._names[place]): place for place in self._free()}
         is_classroom = free.keys() >= {"identifier", "githubusername"} and self._closed.isdisjoint(_OF_NAMES)
-        if is_classroom and self.places.keys() == {"name"} and len(self._values(free["identifier"])) == len(self._rows):
-            self.places.clear()
+        has_only_name = self.places.keys() - {"account"} == {"name"}
+        if is_classroom and has_only_name and len(self._values(free["identifier"])) == len(self._rows):
+            self._set_names({})
 
     def _set_names(self, places: Mapping[str, int]) -> None:
         self.places = {field: place for field, place in self.places.items() if field not in _OF_NAMES} | dict(places)
 
-    def _logins(self) -> list[int]:
+    def logins(self) -> list[int]:
+        """The columns such as `username` that are not read as a field."""
         by_name = {plain_name(self._names[place]): place for place in self._free()}
         return [by_name[name] for name in _LOGINS if name in by_name and self._tells(by_name[name])]
 
@@ -281,7 +285,7 @@ class Columns:
 
     def _take_better_email(self) -> None:
         known = len(self._lines([self.places.get("email")]))
-        for places in (self._asked_for("email"), *([place] for place in self._logins())):
+        for places in (self._asked_for("email"), *([place] for place in self.logins())):
             found = list(filter(self._has_emails, places))
             if "email" not in self._closed and len(self._lines(found)) > known:
                 self.places["email"] = self._only("email", found)
@@ -292,7 +296,7 @@ class Columns:
         ids = self._values(self.places["id"]) if "id" in self.places else {}
         own_ids = {line for line, cell in ids.items() if not ROW_NUMBER.fullmatch(cell)}
         known = own_ids | self._lines(map(self.places.get, (*_OF_NAMES, "email", "account")))
-        for place in self._logins():
+        for place in self.logins():
             values = self._values(place)
             if values.keys() <= known or not known <= values.keys():
                 continue

@@ -8,6 +8,7 @@ from typing import Final
 from anyascii import anyascii
 
 POINTS: Final = "the points or dates of assignments"
+TOTAL: Final = "a total"
 ASSIGNMENT: Final = re.compile(r".* \([0-9]+\)|.*\[Total Pts.*")
 """How Canvas and Blackboard name a column of grades."""
 
@@ -15,7 +16,7 @@ _TEST_STUDENT: Final = "a test student"
 _LABELS: Final = {
     POINTS: "(max |maximum |total )?points( possibles?)?|possible points|(due )?date|out of|manual posting|muted|"
     "(mogliche )?punkte|datum|puntos( posibles)?|fecha|pontos( possiveis)?",
-    "a total": "((class|course|group|overall|grand|sub) ?)?(totals?|sum|count|average|median)( students| score)?|"
+    TOTAL: "((class|course|group|overall|grand|sub) ?)?(totals?|sum|count|average|median)( students| score)?|"
     "(highest|lowest)( score)?|summe|gesamt|(kurs|klassen|gesamt)?durchschnitt|moyenne( de la classe)?|promedio",
     _TEST_STUDENT: "test student|student test|demo student|student demo|zz(demo|student) zz(demo|student)|"
     ".* previewuser( .*)?|testteilnehmer|estudiante de prueba|prueba estudiante de|etudiant test|test etudiant",

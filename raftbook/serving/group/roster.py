@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from itertools import chain, islice, pairwise, product
+from itertools import chain, dropwhile, islice, pairwise, product
 from typing import Final, NamedTuple
 
 from anyascii import anyascii
@@ -57,7 +57,7 @@ from raftbook.serving.group.columns import (
     usual_names,
     usual_places,
 )
-from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, why_no_person
+from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, TOTAL, why_no_person
 from raftbook.serving.group.owners import Owners, key_name
 from raftbook.serving.group.pseudonyms import pseudonym_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
@@ -215,6 +215,11 @@ def _fit(cells: Sequence[str], named: Mapping[str, str]) -> int:
     return known_names(cells, named) + usual_names(cells)
 
 
+def _no_names(named: Mapping[str, str]) -> str:
+    given = " or ".join(repr(column[:80]) for column in named.values() if column)
+    return f"there is no column {given}; write it as in the row with the column names" if given else _NO_NAMES
+
+
 def _top(sheet: Sheet) -> list[Row]:
     return list(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES))
 
@@ -226,7 +231,7 @@ def _sheet_with_people(visible: Mapping[str, Sheet], named: Mapping[str, str]) -
     if len(names) > 1:
         raise InvalidCommandError(f"the sheets {', '.join(names)} all have people; choose one, or hide the others")
     if not names:
-        raise InvalidCommandError(_NO_NAMES)
+        raise InvalidCommandError(_no_names(named))
     return names[0]
 
 
@@ -347,7 +352,7 @@ class _Table:
     ) -> None:
         names = header(_top(sheet), named)
         if names is None:
-            raise InvalidCommandError(_NO_NAMES)
+            raise InvalidCommandError(_no_names(named))
         self._assets, self._for_all, self._notes, self._names = assets, for_all, notes, names.cells
         self._delimiter = sheet.delimiter
         rows = list(sheet.rows())
@@ -358,6 +363,7 @@ class _Table:
         self._columns = Columns(self._names, self._rows, named)
         notes += self._columns.notes()
         self._fields = self._columns.places
+        self._logins = self._columns.logins()
         self._amounts: dict[str, int] = {}
         """The places of the columns, by asset."""
         usual = usual_header(_top(sheet)) or names
@@ -402,8 +408,14 @@ class _Table:
         grades = {place for place in others if ASSIGNMENT.fullmatch(self._names[place])}
         left_out: dict[str, list[int]] = defaultdict(list)
         people: list[Row] = []
-        for row in self._rows:
-            if why := self._why_skipped(row) or (POINTS if not people and self._has_points(row) else ""):
+        reasons = [(row, self._why_skipped(row)) for row in self._rows]
+        last_line = max((row.number for row, reason in reasons if not reason), default=0)
+        for row, reason in reasons:
+            why = reason or (POINTS if not people and self._has_points(row) else "")
+            if why in (TOTAL, POINTS) and people and row.number < last_line and not self._has_figure(row):
+                self._notes.append(f"line {row.number} is read as a person: it stands among people, and has no number")
+                why = ""
+            if why:
                 left_out[why].append(row.number)
             else:
                 people.append(row)
@@ -414,6 +426,10 @@ class _Table:
         if grades:
             self._notes.append(f"columns with grades skipped: {', '.join(self._names[at] for at in sorted(grades))}")
         return grades
+
+    def _has_figure(self, row: Row) -> bool:
+        """Whether the row has a number in or after its label. One before the label is the number of the row."""
+        return any(map(str.isdigit, "".join(dropwhile(_FILLING.fullmatch, row.cells))))
 
     def _has_points(self, row: Row) -> bool:
         """Whether the row has a grade, but lacks the id that a platform gives to each student. This needs no label."""
@@ -480,6 +496,8 @@ class _Table:
         counts: Counter[str] = Counter()
         earlier = self._earlier_readings() if imported else {}
         alike = Counter(owner for _, owner in earlier.values())
+        # One known name may be a namesake's. Most of the names show that this roster was imported by names before.
+        is_known = sum(_hidden(old, secret) in imported for old, _ in earlier.values()) > max(len(earlier) / 2, 1)
         by_name: dict[str, list[Person]] = defaultdict(list)
         """Those who have nothing but a name, by that name."""
         for row in self._rows:
@@ -495,7 +513,9 @@ class _Table:
                 # A placeholder does not show that the account is this person's.
                 is_repeated = alike[old_owner] > 1 and old_owner.name != who.name
                 tells = not (is_repeated or all(map(PLACEHOLDER.fullmatch, old_owner)))
-                if tells and _hidden(old_account, secret) in imported:
+                has_own = any(_hidden(one, secret) in imported for one in self._accounts_by_id(row, who))
+                may_be_namesake = not old_owner.detail and (has_own or (who.detail and not is_known))
+                if tells and not may_be_namesake and _hidden(old_account, secret) in imported:
                     account, owner = _hidden(old_account, secret), old_owner
             person = Person(
                 line=row.number,
@@ -517,14 +537,16 @@ class _Table:
         others = {*imported} - {person.account for _, _, person in people}
         telling = self._columns.telling() if others else []
         for row, who, person in people:
-            if not others or who.account or person.account in imported:
+            if not others or who.account or (who.detail and person.account in imported):
                 continue
-            possible = [*earlier.get(row.number, ())[:1], *self._possible_accounts(row, who, telling)]
+            possible = self._accounts_by_id(row, who)
+            if person.account not in imported:
+                possible += [*earlier.get(row.number, ())[:1], *self._possible_accounts(row, who, telling)]
             if old := next(filter(others.__contains__, (_hidden(one, secret) for one in possible)), None):
                 faults.append(
-                    f"line {row.number}: an earlier import made the account {old} from other columns of such a row; "
-                    f"name the same columns again {HOW_TO_NAME}, or add a column account, with {old} if it is the same "
-                    f"person and {person.account} if not"
+                    f"line {row.number}: an earlier import made the account {old} from such a row, with other cells "
+                    f"or columns; add a column account, and write {old} in this row if it is the same person, or "
+                    f"{person.account} if not; if only the columns differ, name the earlier ones {HOW_TO_NAME}"
                 )
         _refuse(faults)
         if not people:
@@ -559,6 +581,12 @@ class _Table:
                 if row.number > self._usual_line and any(who := self._read(row, self._usual)):
                     readings[row.number] = who.account_among(counts), who
         return readings
+
+    def _accounts_by_id(self, row: Row, who: _Who) -> list[str]:
+        """Those that the row's id or address gives, without the name and with it. No namesake has them."""
+        logins = (cell for cell in map(row.cell, self._logins) if re.search("[0-9@]", cell))
+        details = (one for one in (who.email, who.id, *logins) if one and not ROW_NUMBER.fullmatch(one))
+        return [_Who(name, detail, "", "").account_among(Counter()) for detail in details for name in ("", who.name)]
 
     def _possible_accounts(self, row: Row, who: _Who, telling: Sequence[int]) -> Iterator[str]:
         """Those that the row gives with other columns. Any cell may have been the name, or the detail."""

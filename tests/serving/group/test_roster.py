@@ -9,7 +9,7 @@ import pytest
 
 from raftbook.errors import InvalidCommandError
 from raftbook.serving.group.owners import KnownKey, Owners
-from raftbook.serving.group.roster import check_owners, mark_done, read_roster
+from raftbook.serving.group.roster import Roster, check_owners, mark_done, read_roster
 from raftbook.vocabulary.types import KEY_NAME_PATTERN
 from tests.formats.order_files.made_workbooks import workbook
 from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ
@@ -259,6 +259,10 @@ CHOICES = {
     "a family": ("Name;Vorname\nRoe;Ann\nRoe;Ben\nRoe;Cy", ["Ann Roe/", "Ben Roe/", "Cy Roe/"]),
     "one role": ("Your name,Role\nAnn,Student\nBen,Teacher", ["Ann/", "Ben/"]),
     "a title above a form": ("Students\nYour name,School email\nAnn,a@x.edu\nBen,", ["Ann/a@x.edu", "Ben/"]),
+    "PowerSchool": ('Student_Number,LastFirst\n4711,"Roe, Ann"', ["Roe, Ann/4711"]),
+    "only LastFirst": ('LastFirst\n"Roe, Ann"', ["Roe, Ann/"]),
+    "a person called Sum": ("name\nAnn\nSum\nBen\nTotal", ["Ann/", "Sum/", "Ben/"]),
+    "Sum beside a subtotal": ("No,name,USD\n1,Ann,5\n2,Sum,\n,Total,5\n3,Ben,5", ["Ann/", "Sum/", "Ben/"]),
     "numbered empty rows": ("No,Name,Paid\n1,Ann,TRUE\n2,,FALSE", ["Ann/"]),
 }
 
@@ -295,6 +299,7 @@ def test_nobody_is_skipped_or_guessed():
         ("Name 1,Name 2\nAnn,Ben", (), "mean the same; .* name=Name 2"),
         ("name,email\nAnn,a@x.edu\nAnn,a@x.edu\nAnn,a@x.edu", (), "line 2 has a@x.edu too"),
         ("name\nAnn", ("name=Pupil",), "no such column; the columns are 'name'"),
+        ("Pupil\nAnn", ("name=pupl",), "there is no column 'pupl'"),
         ("name\nAnn", ("Pupil",), "expected a field and a column"),
     ):
         with pytest.raises(InvalidCommandError, match=words):
@@ -376,6 +381,49 @@ def test_other_columns_never_give_a_second_account(secret):
     nameless = people_of("name\nx\nx\nx", "name=name", secret=secret)
     with pytest.raises(InvalidCommandError, match="an earlier import made"):
         people_of("name,Your name\nx,Ann\nx,Ben\nx,Cy", imported=nameless, secret=secret)
+
+
+def with_accounts(text, by_line):
+    return "\n".join(f"{row},{({1: 'account'} | by_line).get(at, '')}" for at, row in enumerate(text.split("\n"), 1))
+
+
+GITHUB = "identifier,github_username,github_id,name\ns10021,ar,2501,Ann Roe\ns10022,,,{}"
+
+
+@pytest.mark.parametrize("secret", [None, b"secret"])
+@pytest.mark.parametrize("other_class", ["name\nCy", "name\nBob Li", "name\nBob Li\nAnn Roe"])
+@pytest.mark.parametrize(
+    ("text", "columns"),
+    [
+        (GITHUB, ("id=identifier",)),
+        ("id,name\ns10021,Ann Roe\ns10022,{}", ()),
+        ("identifier,name\ns10022,{}\ns10023,{}", ()),
+    ],
+)
+def test_a_name_that_is_filled_in_is_refused_with_advice_that_works(text, columns, other_class, secret):
+    first = people_of(text.format("", ""), *columns, secret=secret)
+    known, filled = [*first, *people_of(other_class, secret=secret)], text.format("Bob Li", "Di")
+    with pytest.raises(InvalidCommandError) as refused:
+        people_of(filled, *columns, imported=known, secret=secret)
+    advice = re.findall(r"line (\d).*; add a column account, and write (\S+) in this row", str(refused.value))
+    advised = with_accounts(filled, {int(line): account for line, account in advice})
+    again = people_of(advised, *columns, imported=known, secret=secret)
+    assert [one.account for one in again] == [one.account for one in first]
+    keys = [KnownKey("k1", one.key_name, True, [one.account], False) for one in known]
+    check_owners(Roster(people=again, notes=[]), Owners([], keys, []))
+
+
+def test_an_id_gets_the_account_of_a_name_only_if_the_roster_was_imported_by_names():
+    text, namesake = GITHUB.format("Bob Li"), people_of("name\nBob Li")
+    for columns in ((), ("id=identifier",)):
+        with pytest.raises(InvalidCommandError, match=f"^line 3: .* made the account {namesake[0].account}"):
+            people_of(text, *columns, imported=namesake)
+    released = people_of("name\nAnn Roe\nBob Li")  # Release 0.4 read only these names.
+    again = people_of(f"{text}\ns10023,,,Cy", imported=released)
+    assert [one.account for one in again[:2]] == [one.account for one in released]
+    first = people_of(GITHUB.format(""))
+    assert people_of(text, imported=[*first, *namesake]) == first
+    assert people_of(with_accounts(text, {3: first[1].account}), imported=first) == first
 
 
 def test_the_sheet_with_people_is_found_in_a_workbook():
