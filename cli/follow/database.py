@@ -95,7 +95,12 @@ class Database:
                 kind = TABLES[table].columns[column]
                 default = " DEFAULT false" if kind == "flag" else ""
                 self._driver.execute(f'ALTER TABLE {table} ADD COLUMN "{column}" {self._driver.types[kind]}{default}')
-        self._driver.add_views()
+        self._driver.add_views(are_new=True)
+
+    def restore_views(self) -> None:
+        """Makes the views again that somebody has dropped."""
+        with self._driver.transaction():
+            self._driver.add_views(are_new=False)
 
     def settle_in(self) -> None:
         """Call this once the tables are known to be ours."""

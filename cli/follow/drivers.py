@@ -93,8 +93,8 @@ class Driver(Protocol):
     def begin_creation(self) -> None:
         """Waits for others who make the tables, and keeps them away until the transaction ends."""
 
-    def add_views(self) -> None:
-        """Called when the tables have all their columns."""
+    def add_views(self, *, are_new: bool) -> None:
+        """Makes the missing views, once the tables have all their columns. If they `are_new`, none may exist."""
 
     def settle_in(self) -> None:
         """Called outside a transaction, once the tables are known to be ours."""
@@ -134,10 +134,17 @@ class Sqlite:
         self.name = str(file)
         self._connection: Any = None
 
+    def _check_rights(self) -> None:
+        """SQLite would open a read-only file, and leave read-only files beside it that stop the next start too."""
+        files = (f"{os.path.realpath(self.name)}{ending}" for ending in ("", "-wal", "-shm"))
+        if closed := [file for file in files if os.access(file, os.F_OK) and not os.access(file, os.W_OK)]:
+            raise DatabaseError(f"this user must be able to write {' and '.join(closed)}; use chmod or chown")
+
     @contextlib.contextmanager
     def transaction(self) -> Iterator[None]:
         try:
             if self._connection is None:
+                self._check_rights()
                 self._connection = sqlite3.connect(self.name, timeout=_LOCK_S, isolation_level=None)
             with self._connection:
                 self._connection.execute("BEGIN IMMEDIATE")
@@ -167,14 +174,16 @@ class Sqlite:
     def begin_creation(self) -> None:
         """Each transaction locks the whole file."""
 
-    def add_views(self) -> None:
+    def add_views(self, *, are_new: bool) -> None:
         """SQLite compares the exact text of numbers and times letter by letter. The views compare their values."""
         for table, (kinds, *_) in TABLES.items():
             if _IN_VIEWS.keys().isdisjoint(kinds.values()):
                 continue
             view = f"{table}_numeric"
             if self.columns_of(view):
-                raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
+                if are_new:
+                    raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
+                continue
             names = [name for name in self.columns_of(table) if name in kinds]
             columns = ", ".join((_IN_VIEWS.get(kinds[name], '"{}"') + ' AS "{}"').format(name, name) for name in names)
             self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
@@ -320,7 +329,7 @@ class Postgres:
             sql = self._psycopg.sql
             self._connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(str(self._schema))))
 
-    def add_views(self) -> None:
+    def add_views(self, *, are_new: bool) -> None:
         """The tables have real numbers and times, so they need no views."""
 
     def settle_in(self) -> None:

@@ -151,6 +151,7 @@ class Follower:
                 "also have views such as trades_numeric"
             )
             return await self._begin()
+        self._database.restore_views()
         # The follower of an earlier release passes corrections without marking them. This answer has all of them.
         first_stretch = cast("Json", answer.document)
         if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:

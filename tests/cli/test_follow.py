@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import csv
 import json
+import os
 import re
 import sqlite3
 from contextlib import closing
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
 import httpx
@@ -193,8 +196,8 @@ def test_the_views_compare_numbers_and_times_by_their_values(file, is_converted)
                 as_last_release(database)
                 database.execute("CREATE VIEW fills_numeric AS SELECT 1")
             assert_refused(url, file, "adds the view fills_numeric .* rename yours")
-            run(file, "DROP VIEW fills_numeric")
-            assert follow(url, file).exit_code == 0
+        run(file, "DROP VIEW fills_numeric")
+        assert follow(url, file).exit_code == 0
     for table in ("trades", "fills", "orders", "transfers", "settlements", "ledger", "balances"):
         names = [run(file, f"SELECT name FROM pragma_table_info('{name}')") for name in (table, f"{table}_numeric")]
         assert names[0] == names[1]
@@ -208,6 +211,36 @@ def test_the_views_compare_numbers_and_times_by_their_values(file, is_converted)
         run(file, f"UPDATE trades SET timestamp = '2023-11-14T{stored}Z'")
         assert one("datetime(timestamp, '+1 day') FROM trades_numeric") == (f"2023-11-15 {second}",)
     assert one("timestamp = datetime('2023-11-14 12:00') FROM trades_numeric") == (1,)
+
+
+@pytest.fixture
+def folder_of_a_user():
+    """Root may write every file, so the test runs as another user."""
+    users = os.getresuid()
+    os.setresuid(users[0] or 65534, users[1] or 65534, -1)
+    try:
+        with TemporaryDirectory(dir="/tmp") as folder:
+            yield Path(folder)
+    finally:
+        os.setresuid(*users)
+
+
+def test_a_file_that_it_cannot_write_is_named_and_nothing_is_left(folder_of_a_user):
+    def start():
+        with closing(Sqlite(file)) as driver:
+            assert Database(driver).position() is None
+
+    file, shared = folder_of_a_user / "ro.sqlite", folder_of_a_user / "ro.sqlite-shm"
+    run(file, "PRAGMA journal_mode = WAL")
+    file.chmod(0o444)
+    with pytest.raises(DatabaseError, match=r"must be able to write \S*ro.sqlite;"):
+        start()
+    assert [*folder_of_a_user.iterdir()] == [file]
+    file.chmod(0o644)
+    start()
+    shared.touch(0o444)  # A reader can leave it.
+    with pytest.raises(DatabaseError, match=r"must be able to write \S*ro.sqlite-shm;"):
+        start()
 
 
 def test_an_old_sqlite_works_or_is_named(file, monkeypatch):
