@@ -10,6 +10,7 @@ from typing import Final
 from raftbook.formats.price_files.batches import Batch
 from raftbook.formats.price_files.blemishes import Blemish, Blemishes
 
+OUT_OF_ORDER: Final = "is out of order; sort the rows by time"
 _NEAR: Final = 1.05
 """Two sources of one price differ by less than this factor."""
 _REMEMBERED: Final = 1024
@@ -19,8 +20,8 @@ _REMEMBERED: Final = 1024
 class Candles:
     """The candles of one file."""
 
-    def __init__(self, blemishes: Blemishes) -> None:
-        self._blemishes = blemishes
+    def __init__(self, blemishes: Blemishes, repeated_hour: Callable[[float], str]) -> None:
+        self._blemishes, self._repeated_hour = blemishes, repeated_hour
         self._recent: dict[float, Sequence[float]] = {}
         """The prices of the latest candles as the file has them, by time."""
 
@@ -38,6 +39,8 @@ class Candles:
             time, first, high, low, last = candle
             prices = candle[1:]
             if (time - latest) * direction <= 0:
+                if prices != recent.get(time) and (why := self._repeated_hour(time)):
+                    raise batch.fault(index, f"the time {time_at(index)} {why}")
                 self._skip_repeat(batch, index, time_at(index), prices, recent.get(time))
                 continue
             if not (low <= first <= high and low <= last <= high):
@@ -53,7 +56,7 @@ class Candles:
         self, batch: Batch, index: int, time: str, prices: Sequence[float], earlier: Sequence[float] | None
     ) -> None:
         if earlier is None:
-            raise batch.fault(index, f"the time {time} is out of order; sort the rows by time")
+            raise batch.fault(index, f"the time {time} {OUT_OF_ORDER}")
         sentence = (
             f"two candles have the time {time}; use a file for each symbol, and use it as it was downloaded if a "
             "spreadsheet has rounded the times"

@@ -14,7 +14,7 @@ from typing import Any, Final
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
 from raftbook.formats.price_files.blemishes import Blemish, Blemishes
-from raftbook.formats.price_files.candles import Candles
+from raftbook.formats.price_files.candles import OUT_OF_ORDER, Candles
 from raftbook.formats.price_files.columns import CANDLE, find_columns
 from raftbook.formats.price_files.prices import PriceReader
 from raftbook.formats.price_files.sources import Source
@@ -59,7 +59,7 @@ class Table:
             takes_serials=self.columns.takes_serials,
         )
         self._blemishes = Blemishes()
-        self._candles = Candles(self._blemishes)
+        self._candles = Candles(self._blemishes, self._times.repeated_hour)
         self._last_time: list[float] = []
         self._reached: list[float] = []
         """The time of the last trade, without its jitter."""
@@ -194,8 +194,8 @@ class Table:
             reached = list(accumulate(times, min if is_falling else max))
             for index, (time, limit) in enumerate(zip(times, reached, strict=True), -before):
                 if abs(time - limit) >= _JITTER_S:
-                    cell = self._time_at(batch, index)
-                    raise batch.fault(index, f"the time {cell} is out of order; sort the rows by time")
+                    why = self._times.repeated_hour(time) or OUT_OF_ORDER
+                    raise batch.fault(index, f"the time {self._time_at(batch, index)} {why}")
             times = reached
         self._reached = times[-1:]
         return times[before:]

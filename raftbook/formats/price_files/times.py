@@ -199,6 +199,19 @@ class TimeReader:
         self._is_day_first: bool | None = None
         self._is_year_first: bool | None = None
         self._has_seconds: bool | None = None
+        self._zone: tzinfo = UTC
+        """The latest zone of a place, such as US/Eastern, that a date has named."""
+
+    def repeated_hour(self, seconds: float) -> str:
+        """The rest of a sentence about a time that the clocks of its zone show twice. Empty for any other time."""
+        first = datetime.fromtimestamp(seconds, self._zone)
+        second = first.replace(fold=1)
+        if first.utcoffset() == second.utcoffset():
+            return ""
+        return (
+            f"is in the hour that {self._zone} repeats when its clocks go back; in that hour, replace the zone with "
+            f"{first:%z} for the first pass and {second:%z} for the second, or export the times in UTC"
+        )
 
     def seconds(self, cell: object) -> float:
         """Since 1970. Raises ValueError, whose text is for the user."""
@@ -250,7 +263,8 @@ class TimeReader:
             else:
                 is_day_first = int(one) == int(other) or self._has_day_first(text)
                 parts["day"], parts["month"] = (one, other) if is_day_first else (other, one)
-        zone = _zone(parts["zone"])
+        if isinstance(zone := _zone(parts["zone"]), ZoneInfo):
+            self._zone = zone
         with suppress(ValueError, OverflowError):
             return _seconds_of_parts(parts, zone)
         return None

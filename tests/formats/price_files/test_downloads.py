@@ -210,6 +210,21 @@ def test_a_time_in_doubt_is_named(times, words, read):
         read(HEAD + "".join(f"{time},5,6,4,5\n" for time in times.split(",")))
 
 
+@pytest.mark.parametrize(("head", "form"), [(HEAD, "{},{},9,4,5\n"), ("time,price\n", "{},{}\n")])
+@pytest.mark.parametrize("first", ["00:45", "01:00"])
+def test_the_hour_that_a_zone_repeats_is_named_with_advice_that_works(head, form, first, read):
+    def text(zones, day="03"):
+        times = (f"2024-11-{day} {clock} {zone}" for clock, zone in zip((first, "01:45", "01:00"), zones, strict=True))
+        return head + "".join(map(form.format, times, (5, 5, 5.1))) + form.format(f"2024-11-{day} 02:00 EST", 5)
+
+    with pytest.raises(PriceFileError, match=r"line 4: .*01:00.* hour that US/Eastern repeats.* -0400 .* -0500"):
+        read(text(["US/Eastern"] * 3))
+    assert not read(text(["-0400", "-0400", "-0500"])).notes
+    if first == "00:45":
+        with pytest.raises(PriceFileError, match="sort the rows by time"):
+            read(text(["US/Eastern"] * 3, day="04"))
+
+
 def test_prices_are_read_by_the_common_cases(read):
     for text, number in READ.items():
         recording = read(f"time;price\n1710201600;{text}\n1710201601;7\n1710201602;7\n")
