@@ -138,5 +138,5 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Unsent reports fill {{ $value | humanizePercentage }} of the room that FIX sessions have for them"
+          summary: "Unsent reports fill {{ $value | humanizePercentage }} of the pool that FIX sessions have for them"
           description: "When it is full, the session with the most loses them. `raftbook fix sessions` shows that session. Ask its client to log on and read, or run `raftbook fix forget` if nobody needs it."

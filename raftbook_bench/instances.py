@@ -62,8 +62,8 @@ async def _measure(bench: Bench, count: int, load: Load) -> dict[str, float]:
         ended_at, cpu_s = time.perf_counter(), time.process_time() - began_cpu_s
         async with RaftbookClient(f"http://{leader.address}") as client:
             last = (await client.node())["applied_index"]
-        for follower in (auditor.follower for auditor in auditors):
-            await follower.reach(lambda follower=follower: follower.feed.index >= last, DEADLINE_S)  # type: ignore[misc]
+        for reader in (auditor.tape_reader for auditor in auditors):
+            await reader.reach(lambda reader=reader: reader.feed.index >= last, DEADLINE_S)  # type: ignore[misc]
         caught_up_at = time.perf_counter()
         await _until_confirmed(auditors)
         return {
@@ -83,7 +83,7 @@ async def _start(stack: AsyncExitStack, bench: Bench, url: str, number: int) -> 
     running = asyncio.create_task(auditor.run())
     stack.push_async_callback(asyncio.wait, [running])
     stack.callback(running.cancel)
-    await auditor.follower.reach(lambda: auditor.follower.books is not None, DEADLINE_S)
+    await auditor.tape_reader.reach(lambda: auditor.tape_reader.books is not None, DEADLINE_S)
     return auditor
 
 

@@ -265,9 +265,10 @@ class RaftbookClient:
     ) -> Report:
         """Submits linked orders, all or none. The report has `orders` in place of `order`.
 
-        `list_type` is "oco" (a pair), "oto" (an entry and an exit) or "otoco" (an entry and a pair of exits). Each
-        order has the fields of a new order, without `op`, `symbol` and `account`. A list without a `client_list_id`
-        gets a random one. A list that is sent again with the same id is entered once. Raises what `submit_many` does.
+        `list_type` is "oco" (a pair), "oto" (an entry order and an exit) or "otoco" (an entry order and a pair of
+        exits). Each order has the fields of a new order, without `op`, `symbol` and `account`. A list without a
+        `client_list_id` gets a random one. A list that is sent again with the same id is entered once. Raises what
+        `submit_many` does.
         """
         names = {**texts(list_type=list_type, symbol=symbol), **given(account=account, client_list_id=client_list_id)}
         return await self.submit({"op": "new_list", **names, "orders": orders}, wait_s=wait_s)

@@ -29,7 +29,7 @@ Each file imports only files that stand below it, but for two types that order.p
     sessions/invariants.py      what always holds of sessions
     sessions/rows.py            sessions in a snapshot
     sessions/table.py           all sessions, and which of them gets which report; doors read it
-    sessions/room.py            how many reports they keep, and which go first
+    sessions/pools.py           how many reports they keep, and which go first
     sessions/request.py         the current request of a session, read where it stands in the log
     sessions/session.py         one session: its connection, and the names of its orders
     sessions/outbox.py          its latest reports, and the outgoing numbers that they had

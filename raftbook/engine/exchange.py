@@ -186,7 +186,7 @@ def _raise_level(state: Exchange, command: RaiseLevel) -> None:
         )
     level5 = level5_of(state)
     state.feature_level = max(state.feature_level, command.level)
-    state.sessions.measure_room(state)
+    state.sessions.measure_pools(state)
     if level5 is not None and state.feature_level > WORK_LEVEL:
         level5.finish(state)
     state.writer.changed(LEVEL_RAISED, state.feature_level)

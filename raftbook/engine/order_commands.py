@@ -227,7 +227,7 @@ def is_refused_again(state: State, kind: int, first: Request) -> bool:
     """
     under_id = state.refused_orders.under_id(first.account, first.client_order_id.decode())
     refused = None if under_id is None else under_id.get(_content(state))
-    if refused is not None and refused.not_after < state.writer.time:  # No entry had room to forget it.
+    if refused is not None and refused.not_after < state.writer.time:  # No entry has forgotten it yet.
         state.refused_orders.forget(refused)
         return False
     if refused is not None:

@@ -108,9 +108,9 @@ def forget_idle_sessions(state: State, sessions: Sessions) -> None:
     To free reports takes time. So when many are gone, the other sessions wait for the next entry.
     """
     if sessions.forget_at is not None and sessions.forget_at <= state.writer.time:
-        fewest = sessions.report_count - sessions.room.spare_of_one
+        fewest = sessions.report_count - sessions.pools.spare_of_one
         for session in [*sessions.by_id.values()]:
-            if sessions.has_rooms and sessions.report_count <= fewest:
+            if sessions.has_pools and sessions.report_count <= fewest:
                 break
             time = forget_time(session)
             if time is not None and time <= state.writer.time:
@@ -179,7 +179,7 @@ def _mark(state: State, sessions: Sessions, session: Session, command: SessionMa
         _reject(state, Reason.WRONG_NUMBER)
         return
     session.next_incoming = max(session.next_incoming, command.next_incoming)
-    most_numbered = sessions.room.most_numbered if sessions.has_rooms else None
+    most_numbered = sessions.pools.most_numbered if sessions.has_pools else None
     session.outbox.mark(command.next_outgoing, command.sends_reports, most_numbered)
     _tell(state, session, SESSION_CHANGED)
 

@@ -119,13 +119,13 @@ def may_create_session(state: State, account: str, session_type: SessionType) ->
 
 def reports_of_a_mark(state: State) -> int:
     """How many reports one mark allows a node to send."""
-    return state.exchange.sessions.room.most_numbered
+    return state.exchange.sessions.pools.most_numbered
 
 
 def most_unsent_reports(state: State) -> int:
     """How far a client may be behind before its node must stop taking its requests."""
     sessions = state.exchange.sessions
-    return max(1, min(sessions.room.most_numbered, sessions.share // 2))
+    return max(1, min(sessions.pools.most_numbered, sessions.share // 2))
 
 
 def last_executed_of(state: State, origin: str) -> int:

@@ -55,17 +55,17 @@ def session_counts(state: State) -> SessionCounts:
     return SessionCounts(len(sessions), dict(sorted(connected.items())), with_lost_reports)
 
 
-def fullness_of_rooms(state: State) -> float:
-    """How full the room for unsent reports is, from 0 to 1. It is 1 while a session has lost some. O(sessions)."""
+def fullness_of_pools(state: State) -> float:
+    """How full the pool of unsent reports is, from 0 to 1. It is 1 while a session has lost some. O(sessions)."""
     sessions = state.exchange.sessions
     found = sessions.by_id.values()
     if any(session.outbox.has_lost_waiting for session in found):
         return 1.0
-    if not sessions.has_rooms:
+    if not sessions.has_pools:
         return max((session.outbox.waiting_count / sessions.share for session in found), default=0.0)
     unsent = sum(session.outbox.owed_count for session in found if session.connected_at is not None)
     waiting = sum(session.outbox.owed_count for session in found if session.connected_at is None)
-    return max(unsent / sessions.room.most_unsent, waiting / sessions.room.most_waiting)
+    return max(unsent / sessions.pools.most_unsent, waiting / sessions.pools.most_waiting)
 
 
 def risks_of(state: State, session_id: int, action: SessionAction) -> tuple[bool, int, int, int]:

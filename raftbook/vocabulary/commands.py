@@ -193,8 +193,9 @@ NO_QUANTITY: Final = Number(0, 0)
 class NewList(NamedTuple):
     """Enters two or three orders of one account in one instrument, all or none.
 
-    `oco` has a pair, of which one cancels the other. `oto` has an entry, and an exit that starts when the entry is
-    filled. `otoco` has an entry and a pair of exits. An exit without a quantity gets that of the entry.
+    `oco` has a pair, of which one cancels the other. `oto` has an entry order, and an exit that starts when the entry
+    order is filled. `otoco` has an entry order and a pair of exits. An exit without a quantity gets that of the entry
+    order.
     """
 
     symbol: Symbol

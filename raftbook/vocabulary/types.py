@@ -131,8 +131,8 @@ OVERNIGHT_LEVEL: Final = 5
 RESUME_LEVEL: Final = 5
 """From this feature level on, a halted instrument remembers its status before the halt."""
 
-SESSION_ROOM_LEVEL: Final = 5
-"""From this feature level on, unsent reports have a room of their own, and idle sessions give way to new ones."""
+REPORT_POOLS_LEVEL: Final = 5
+"""From this feature level on, unsent reports have a pool of their own, and idle sessions give way to new ones."""
 
 NOTE_ROUTE_LEVEL: Final = 5
 """From this feature level on, all nodes can read the route of a FIX request in the note of its refusal."""

@@ -141,7 +141,7 @@ def test_names_and_marks_take_no_more_room_than_the_reports():
 
 
 class Crowd:
-    """Connected sessions at level 5, in the engine and its oracle. The rooms hold 200, 100 and 100 reports."""
+    """Connected sessions at level 5, in the engine and its oracle. The pools hold 200, 100 and 100 reports."""
 
     def __init__(self, count: int) -> None:
         self.both, self.time = SideBySide(1), 1_800_000_000 * 10**9
@@ -167,7 +167,7 @@ class Crowd:
         return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
 
 
-def test_unsent_and_waiting_reports_have_a_room_each_and_the_session_with_the_most_loses():
+def test_unsent_and_waiting_reports_have_a_pool_each_and_the_session_with_the_most_loses():
     crowd = Crowd(4)
     crowd.apply(INSTRUMENT, "3.1 in=2: a3 buy 1000 A @ 1 id=a", "4.1 in=2: a4 sell 1000 A @ 2 id=a")
     crowd.apply("3.1 logoff", "4.1 logoff", *(f"x sell 1 A @ 1 id=s{number}" for number in range(79)))

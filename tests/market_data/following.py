@@ -48,7 +48,7 @@ def market_of(book) -> SymbolMarket:
     return market
 
 
-class Follower(Subscriber):
+class CheckedSubscriber(Subscriber):
     """Checks each update, and everything after it. `depths` are the books of a subscriber that has only level 2."""
 
     def __init__(self, exchange: Exchange):
@@ -116,14 +116,14 @@ class FollowedSession(scripting.Session):
 
     def __init__(self):
         super().__init__()
-        self.follower = Follower(self.exchange)
+        self.subscriber = CheckedSubscriber(self.exchange)
         self.updates: list[MarketUpdate] = []
 
     def apply_entry(self, log_index: int, entry: Entry):
-        if self.follower.exchange is not self.exchange:
-            self.follower = Follower(self.exchange)  # The script has restored a snapshot.
+        if self.subscriber.exchange is not self.exchange:
+            self.subscriber = CheckedSubscriber(self.exchange)  # The script has restored a snapshot.
         result = self.exchange.execute_entry(log_index, entry)
-        self.updates = self.follower.follow(result)
+        self.updates = self.subscriber.follow(result)
         return list(result)
 
     def run_lines(self, lines: str) -> MarketUpdate | None:
@@ -135,7 +135,7 @@ class FollowedSession(scripting.Session):
 
     @property
     def market(self) -> SymbolMarket:
-        [market] = self.follower.markets.values()
+        [market] = self.subscriber.markets.values()
         return market
 
 

@@ -13,7 +13,7 @@ from raftbook.engine import Entry, EventKind, Exchange, Reason, Run
 from raftbook.trials.simulation.workload import OrderFlow
 from tests.engine import scripting
 from tests.engine.dense_flow import DenseFlow
-from tests.market_data.following import FollowedSession, Follower
+from tests.market_data.following import CheckedSubscriber, FollowedSession
 from tests.tiers import seeds
 
 SCRIPTS = sorted((Path(scripting.__file__).parent / "scripts").glob("*.txt"))
@@ -32,16 +32,16 @@ def test_every_script_of_the_engine(path: Path, monkeypatch: pytest.MonkeyPatch)
 
 def live(entries, exchange: Exchange, numbers: Random, begins_again_share: float = 0.01) -> Counter[object]:
     """Follow all entries; now and then somebody takes over who has not seen what led there. Counts what was seen."""
-    follower = Follower(exchange)
+    subscriber = CheckedSubscriber(exchange)
     seen: Counter[object] = Counter()
     for entry in entries:
         executions = exchange.execute_entry(exchange.log_index + 1, entry)
-        updates = follower.follow(executions)
+        updates = subscriber.follow(executions)
         seen.update(name for update in updates for name, value in update._asdict().items() if value)
         for execution in executions:
             seen.update((event.kind, getattr(event, "reason", None)) for event in execution.events)
         if numbers.random() < begins_again_share:
-            follower = Follower(exchange)
+            subscriber = CheckedSubscriber(exchange)
             seen["begun again"] += 1
     return seen
 

@@ -92,7 +92,7 @@ class Venue:
         """The limits on reports become multiples of this number, and not of 10,000."""
         exchange = self.node.state.exchange
         exchange.registry.closed.kept = kept
-        exchange.sessions.measure_room(exchange)
+        exchange.sessions.measure_pools(exchange)
 
     def order(self, side: Side, price: int, quantity: int, **more) -> None:
         terms = (side, OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0))

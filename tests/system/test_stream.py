@@ -13,7 +13,7 @@ from websockets.exceptions import ConnectionClosed
 
 from raftbook.formats.json import command_to_json
 from raftbook.trials.simulation.workload import OrderFlow
-from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower, TradesFollower
+from tests.support.feed_watchers import BookWatcher, Level3Watcher, OrdersWatcher, TradesWatcher
 from tests.support.stream_client import open_stream
 from tests.system.system_cluster import DEADLINE_S
 
@@ -33,24 +33,24 @@ class Subscriber:
     """All four channels, on whatever node it is told to use; it names what it saw last and goes on."""
 
     def __init__(self) -> None:
-        self.followers = {
-            "book": BookFollower(),
-            "l3": Level3Follower(),
-            "trades": TradesFollower(),
-            "orders": OrdersFollower(),
+        self.watchers = {
+            "book": BookWatcher(),
+            "l3": Level3Watcher(),
+            "trades": TradesWatcher(),
+            "orders": OrdersWatcher(),
         }
 
     async def subscribe(self, stream: StreamClient) -> None:
-        for channel, follower in self.followers.items():
+        for channel, watcher in self.watchers.items():
             of = {"account": "alice"} if channel == "orders" else {"symbol": "ACME"}
-            seen = {} if follower.sequence is None else {"from_sequence": follower.sequence}
+            seen = {} if watcher.sequence is None else {"from_sequence": watcher.sequence}
             await stream.say("subscribe", channel=channel, **of, **seen)
 
     async def hear_until(self, stream: StreamClient, log_index: int, trade_id: int) -> None:
         """Until the account's orders are told up to there, for an order of the account is the entry's, and the trades:
         each channel is told by itself.
         """
-        orders, trades = self.followers["orders"], self.followers["trades"].trades
+        orders, trades = self.watchers["orders"], self.watchers["trades"].trades
         while (
             (orders.sequence or 0) < log_index
             or len({f.sequence for f in self.books}) > 1
@@ -60,11 +60,11 @@ class Subscriber:
             self.take(await stream.hear())
 
     @property
-    def books(self) -> list[BookFollower]:
-        return [self.followers["book"], self.followers["l3"]]
+    def books(self) -> list[BookWatcher]:
+        return [self.watchers["book"], self.watchers["l3"]]
 
     def take(self, message: dict) -> None:
-        self.followers[message["channel"]].take(message)
+        self.watchers[message["channel"]].take(message)
 
 
 @asynccontextmanager
@@ -106,7 +106,7 @@ async def test_a_subscriber_whose_node_is_killed_goes_on_at_another_one_without_
     async with trading(cluster, leader):
         async with open_stream(cluster.url(doomed)) as stream:
             await subscriber.subscribe(stream)
-            while subscriber.followers["book"].updates < 200 or not subscriber.followers["orders"].events:
+            while subscriber.watchers["book"].updates < 200 or not subscriber.watchers["orders"].events:
                 subscriber.take(await stream.hear())
             cluster.kill(doomed)
             try:
@@ -114,19 +114,19 @@ async def test_a_subscriber_whose_node_is_killed_goes_on_at_another_one_without_
                     subscriber.take(await stream.hear())
             except ConnectionClosed:
                 pass
-        told_by_first = {channel: follower.sequence for channel, follower in subscriber.followers.items()}
+        told_by_first = {channel: watcher.sequence for channel, watcher in subscriber.watchers.items()}
         # While it leaves, it reads nothing more, and the market goes on: so it does not wait for the node's goodbye.
         async with open_stream(cluster.url(other), close_timeout=0.1) as stream:
             await subscriber.subscribe(stream)
             while any(f.sequence < told_by_first["book"] + 200 for f in subscriber.books):
                 subscriber.take(await stream.hear())
-            # The followers insist on every sequence and every trade id; and nobody began anew.
-            assert [follower.snapshots for follower in subscriber.followers.values()] == [1, 1, 1, 1]
+            # The watchers insist on every sequence and every trade id; and nobody began anew.
+            assert [watcher.snapshots for watcher in subscriber.watchers.values()] == [1, 1, 1, 1]
     last_index = await enter_last_order(cluster, other)
     async with open_stream(cluster.url(leader)) as stream:
         await subscriber.subscribe(stream)
         await subscriber.hear_until(stream, last_index, await last_trade_id(cluster, leader, last_index))
-    assert [follower.snapshots for follower in subscriber.followers.values()] == [1, 1, 1, 1]
+    assert [watcher.snapshots for watcher in subscriber.watchers.values()] == [1, 1, 1, 1]
     await check_against_reads(cluster, leader, subscriber, last_index)
 
 
@@ -144,21 +144,21 @@ async def check_against_reads(cluster: SystemCluster, node_id: str, subscriber: 
         level3 = (await http.get("/v1/book/ACME", params={"level": 3, **at_least})).json()
         trades = (await http.get("/v1/trades/ACME", params={"limit": 1000, **at_least})).json()
         orders = (await http.get("/v1/orders", params={"account": "alice", **at_least})).json()
-    assert subscriber.followers["book"].sides == (book["bids"], book["asks"])
-    assert subscriber.followers["l3"].sides == (level3["bids"], level3["asks"])
-    seen = {trade["trade_id"]: trade for trade in subscriber.followers["trades"].trades}
+    assert subscriber.watchers["book"].sides == (book["bids"], book["asks"])
+    assert subscriber.watchers["l3"].sides == (level3["bids"], level3["asks"])
+    seen = {trade["trade_id"]: trade for trade in subscriber.watchers["trades"].trades}
     assert trades
     assert all(seen[trade["trade_id"]]["price"] == trade["price"] for trade in trades if trade["trade_id"] in seen)
     assert max(seen) == trades[-1]["trade_id"]
-    assert open_orders(subscriber.followers["orders"]) == {
+    assert open_orders(subscriber.watchers["orders"]) == {
         order["order_id"]: order["leaves_quantity"] for order in orders
     }
 
 
-def open_orders(follower: OrdersFollower) -> dict[int, str]:
+def open_orders(watcher: OrdersWatcher) -> dict[int, str]:
     """What is left of each of alice's open orders, from the snapshot and the events behind it."""
-    leaves = {order["order_id"]: order["leaves_quantity"] for order in follower.open_at_first}
-    for event in follower.events:
+    leaves = {order["order_id"]: order["leaves_quantity"] for order in watcher.open_at_first}
+    for event in watcher.events:
         if event["event"] == "trade":
             for role in ("maker", "taker"):
                 if event.get(f"{role}_account") == "alice":

@@ -10,7 +10,7 @@ import pytest
 
 from raftbook.client import LocalBook, RaftbookClient
 from raftbook.trials.processes.doors import StreamDoor
-from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower
+from tests.support.feed_watchers import BookWatcher, Level3Watcher, OrdersWatcher
 from tests.support.waiting import until
 from tests.system.clients import PATIENT_WAIT_S, Clients
 from tests.system.stopped_nodes import check_against_logs
@@ -26,8 +26,8 @@ class Reader:
         self.account, self.channel = account, channel
         self.client = RaftbookClient(urls, encoding=encoding, prefer_leader=False)
         self.feeds = [self.client.feed(channel, "ACME"), self.client.own_orders(account)]
-        self.book, self.orders = LocalBook("ACME"), OrdersFollower()
-        self.messages = Level3Follower() if channel == "l3" else BookFollower()
+        self.book, self.orders = LocalBook("ACME"), OrdersWatcher()
+        self.messages = Level3Watcher() if channel == "l3" else BookWatcher()
 
     async def follow(self):
         async def follow_book():

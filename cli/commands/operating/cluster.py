@@ -95,7 +95,7 @@ async def _with_histories(client: RaftbookClient, nodes: list[Json]) -> list[Jso
 def upgrade_(*, yes: Yes = False, access: Access, output: options.Output = None) -> None:
     """Raises the feature level, when all nodes run a new release. Afterwards no node can go back to the old one.
 
-    It then sets the limits of accounts, if they were never set. An account that is near a limit gets room of its own.
+    It then sets the limits of accounts, if they were never set. An account that is near a limit gets a higher one.
     If it is interrupted, run it again.
     """
 

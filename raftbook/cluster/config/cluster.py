@@ -211,7 +211,7 @@ class HistoryConfig(Struct, frozen=True, kw_only=True):
 
     max_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 50)] = 16 << 30
 
-    # 0 keeps everything that has room.
+    # 0 keeps everything that fits.
     keep_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
 
 

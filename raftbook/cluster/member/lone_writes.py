@@ -6,7 +6,7 @@ So the loop writes it, and stands still meanwhile. If the disk hangs just then, 
 process. Therefore the loop writes a batch only if all of this holds:
 
 - The batch is small, and needs only one write and one sync.
-- Recent syncs were fast, and the disk has room.
+- Recent syncs were fast, and the disk has space.
 - The other voters can go on without this node (`Electorate.is_dispensable`).
 
 The loop writes no MARK after its batch, since the next batch says the same. If none comes, the thread writes the MARK.
@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from raftbook.cluster.member.room import Room
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAheadLog
@@ -42,13 +42,13 @@ class LoneWrites:
         self,
         wal: WriteAheadLog,
         raft: RaftNode,
-        room: Room,
+        space: FreeSpace,
         clock: Callable[[], float],
         settings: RaftSettings,
         zeros_bytes: int,
     ) -> None:
         self.zeros_bytes = zeros_bytes
-        self._room = room
+        self._space = space
         self._small_batches = 0
         self._wal = wal
         self._raft = raft
@@ -64,7 +64,7 @@ class LoneWrites:
         if not 0 < wal.waiting_bytes <= SMALL_BATCH_BYTES or not wal.next_batch_is_simple:
             return None
         is_fast = self._lag_s <= TOLERATED_LAG_S and self._clock() >= self._distrusted_until
-        return wal.take_batch() if is_fast and self._room.has_room and self._raft.electorate.is_dispensable else None
+        return wal.take_batch() if is_fast and self._space.has_space and self._raft.electorate.is_dispensable else None
 
     def written_by_loop(self, batch: Batch, took_s: float) -> None:
         """The batch of `take_batch` is on disk. What waited for it is sent."""
@@ -89,7 +89,7 @@ class LoneWrites:
         if self._small_batches < SMALL_BATCHES_BEFORE_ZEROS or not self._wal.lacks_zeros:
             return False
         self._small_batches = 0
-        return self.zeros_bytes > 0 and self._room.can_spare(self.zeros_bytes)
+        return self.zeros_bytes > 0 and self._space.can_spare(self.zeros_bytes)
 
     def needs_mark(self) -> bool:
         """Whether the thread is to call `WriteAheadLog.mark`. After a batch, ask twice, some milliseconds apart."""

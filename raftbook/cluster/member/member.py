@@ -6,7 +6,7 @@ Whoever drives it
 - hands in what arrives: `connected`, `disconnected`, `received`, `submit`;
 - calls `step` after each of these, when `due_at` has come, and again at once while it answers True;
 - calls `report` every `REPORT_S`;
-- tells with `measured` how much room the disk has, now and then and after each batch;
+- tells with `measured` how much space the disk has, now and then and after each batch;
 - writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
 - writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
   any other member before `step`, so that it confirms new entries before it executes earlier ones;
@@ -29,13 +29,13 @@ from raftbook.cluster.intake import Intake
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.cluster_identity import ClusterIdentity
 from raftbook.cluster.member.digest_comparison import Claim, Difference, DigestComparison
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.lone_writes import LoneWrites
 from raftbook.cluster.member.lost_connections import LostConnections
 from raftbook.cluster.member.proposer import Proposer
 from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.cluster.member.replica import Replica, ReplicaObserver
-from raftbook.cluster.member.room import Room
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.guard import log_conflict
@@ -143,7 +143,7 @@ class Member:
         self._showed_life_at = float("-inf")
         self._gossip = Gossip(self.intake)
         self._digests = DigestComparison(node_id)
-        self.room = Room(node_id, settings.storage_margin_bytes)
+        self.space = FreeSpace(node_id, settings.storage_margin_bytes)
         self._clocks = Clocks(node_id)
         self._lost_connections = LostConnections(folder.origin)
         self._last_logoff = 0
@@ -178,7 +178,7 @@ class Member:
             self.intake,
             self._sequencer,
             self.identity,
-            self.room,
+            self.space,
             self.releases,
             folder,
             transport,
@@ -188,7 +188,7 @@ class Member:
             random_source,
         )
         self.raft.as_follower.agreed_indexes = self._digests.agreed
-        self.lone_writes = LoneWrites(folder.wal, self.raft, self.room, clock, settings.raft, settings.zeros_bytes)
+        self.lone_writes = LoneWrites(folder.wal, self.raft, self.space, clock, settings.raft, settings.zeros_bytes)
 
     # How it stands.
 
@@ -243,7 +243,7 @@ class Member:
 
     @property
     def is_left_out(self) -> bool:
-        """Its disk is full, so it gets no entries, while its leader has room to go on."""
+        """Its disk is full, so it gets no entries, while its leader has space to go on."""
         leader = self.raft.leader
         if not self.storage_full or leader is None or leader not in self.heard:
             return False
@@ -274,14 +274,14 @@ class Member:
 
     @property
     def storage_full(self) -> bool:
-        """Its disk has no room for anything new."""
-        return not self.room.has_room
+        """Its disk has no space for anything new."""
+        return not self.space.has_space
 
     # What drives it.
 
     def measured(self, figures: StorageFigures) -> bool:
-        """How much room the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
-        changed = self.room.measured(figures, self.raft.as_follower.lacks_room_bytes)
+        """How much space the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
+        changed = self.space.measured(figures, self.raft.as_follower.lacks_space_bytes)
         if changed:
             self._transport.send_many(self._transport.connected, self.own_report())
         return changed
@@ -361,7 +361,7 @@ class Member:
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]], batch_of: str | None = None) -> int:
         """See `submit`. With the name of a client as `batch_of`, the commands go into `batches`."""
-        self.room.check(self._transport.connected, self.raft.voters, is_voter=self.raft.as_voter.is_voter)
+        self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.as_voter.is_voter)
         return self.intake.submit(commands) if batch_of is None else self.batches.submit(batch_of, commands)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -382,7 +382,7 @@ class Member:
         self._tell_wall_clock((peer,))
         self.raft.connected(peer, hello)
         if self.storage_full:
-            # If it leads, before it sends much for which there is no room.
+            # If it leads, before it sends much for which there is no space.
             self._transport.send(peer, self.own_report())
 
     def disconnected(self, peer: str) -> None:
@@ -404,7 +404,7 @@ class Member:
             if message.role not in ("observer", "learner") or message.last_index > self._folder.journal.last_index:
                 self._check_known(peer)
             self.heard[peer] = HeardReport(message, self._clock())
-            self.room.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
+            self.space.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
             if message.storage_full:
                 self.raft.as_leader.pause(peer)
             else:
@@ -505,11 +505,11 @@ class Member:
         return min(due_at, self.proposer.due_at)
 
     def hand_over(self) -> bool:
-        """Begin to give leadership away, if this member has it, if possible to one with room on its disk.
+        """Begin to give leadership away, if this member has it, if possible to one with space on its disk.
 
         See `LeaderSide.hand_over`.
         """
-        return self.raft.as_leader.hand_over(among=self.proposer.voters_with_room or None)
+        return self.raft.as_leader.hand_over(among=self.proposer.voters_with_space or None)
 
     def report(self) -> None:
         """Tell the peers how this member stands.
@@ -525,8 +525,8 @@ class Member:
         self._check_membership()
         reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
         self.proposer.review(has_learners=any(report.role == "learner" for report in reports))
-        if self.raft.leads and self.storage_full and self.proposer.voters_with_room:
-            self.raft.as_leader.hand_over(among=self.proposer.voters_with_room)
+        if self.raft.leads and self.storage_full and self.proposer.voters_with_space:
+            self.raft.as_leader.hand_over(among=self.proposer.voters_with_space)
         self._log_off_lost_connections()
 
     # What it does then.
@@ -603,14 +603,14 @@ class Member:
     def snapshot_due(self) -> tuple[int, int] | None:
         """(index, term) of the snapshot of the present state that should be written now, if one should.
 
-        None while the reserve is not whole: a snapshot must not take the room that the log needs.
+        None while the reserve is not whole: a snapshot must not take the space that the log needs.
         """
         index = self.raft.applied_index
         is_due = (
             self._turn_of(index) > self._turn_of(self._snapshot_index)
             or self._folder.journal.size_bytes > self._settings.snapshot_log_bytes
         )
-        return self.snapshot_point() if is_due and self.has_room_for_snapshots else None
+        return self.snapshot_point() if is_due and self.has_space_for_snapshots else None
 
     def _turn_of(self, index: int) -> int:
         """How many snapshots are due up to `index`. The voters take turns, each a part of `snapshot_entries` after
@@ -621,9 +621,9 @@ class Member:
         return (index + offset) // interval
 
     @property
-    def has_room_for_snapshots(self) -> bool:
+    def has_space_for_snapshots(self) -> bool:
         """Where this turns false, a snapshot that is being written should be given up."""
-        return self.room.has_whole_reserve
+        return self.space.has_whole_reserve
 
     def snapshot_point(self) -> tuple[int, int] | None:
         """(index, term) of the present state; None where a snapshot of it is there already."""

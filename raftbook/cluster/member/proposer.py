@@ -9,9 +9,9 @@ from typing import Final
 
 from raftbook.cluster.intake import Intake
 from raftbook.cluster.member.cluster_identity import ClusterIdentity
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.member.releases import why_not
 from raftbook.cluster.member.replica import Replica
-from raftbook.cluster.member.room import Room
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.membership import VoterStep, next_step
@@ -38,7 +38,7 @@ _NS: Final = 1_000_000_000
 
 
 class Proposer:
-    """It proposes nothing unless the member leads, and the voters have room on their disks."""
+    """It proposes nothing unless the member leads, and the voters have space on their disks."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Proposer:
         intake: Intake,
         sequencer: Sequencer,
         identity: ClusterIdentity,
-        room: Room,
+        space: FreeSpace,
         releases: Mapping[str, Release],
         folder: StorageFolder,
         transport: PeerTransport,
@@ -63,7 +63,7 @@ class Proposer:
         self._intake = intake
         self._sequencer = sequencer
         self._identity = identity
-        self._room = room
+        self._space = space
         self._releases = releases
         self._folder = folder
         self._transport = transport
@@ -97,7 +97,7 @@ class Proposer:
     @property
     def _may_propose(self) -> bool:
         is_ready = self._raft.as_leader.ready_to_propose
-        return is_ready and self._room.may_propose(self._transport.connected, self._raft.voters)
+        return is_ready and self._space.may_propose(self._transport.connected, self._raft.voters)
 
     def order_submissions(self) -> None:
         """Packs what waits into entries, and lets log time pass if something is to expire."""
@@ -195,8 +195,8 @@ class Proposer:
         if step.voters is not None:
             self._raft.as_leader.propose_voters(step.voters)
         elif step.hands_over:
-            self._raft.as_leader.hand_over(among=[peer for peer in self.voters_with_room if peer in wanted])
+            self._raft.as_leader.hand_over(among=[peer for peer in self.voters_with_space if peer in wanted])
 
     @property
-    def voters_with_room(self) -> list[str]:
-        return [peer for peer in self._room.peers_with_room(self._transport.connected) if peer in self._raft.voters]
+    def voters_with_space(self) -> list[str]:
+        return [peer for peer in self._space.peers_with_space(self._transport.connected) if peer in self._raft.voters]

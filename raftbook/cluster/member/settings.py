@@ -28,7 +28,7 @@ class MemberSettings(NamedTuple):
     commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
     `retain_entries` and `retain_log_bytes`, for followers that were away briefly.
 
-    With less than `storage_margin_bytes` free on its disk a member is full (see room.py). It puts `zeros_bytes`
+    With less than `storage_margin_bytes` free on its disk a member is full (see free_space.py). It puts `zeros_bytes`
     ahead of its log at a time (see lone_writes.py).
 
     `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.

@@ -385,7 +385,7 @@ class NodeService:
             return index, digest.decode()
 
     def status(self) -> NodeStatus:
-        figures = self._member.room.figures
+        figures = self._member.space.figures
         assert figures is not None, "measured in `attach`"
         return NodeStatus(
             node_id=self.node_id,
@@ -626,7 +626,7 @@ class NodeService:
             else:
                 _log.info("storage has room again", **figures._asdict())
             self._schedule_step()
-        self._snapshots.give_up_if_room_is_needed()
+        self._snapshots.give_up_if_space_is_needed()
 
     def _fail(self, error: Exception) -> None:
         """Halt the node."""

@@ -125,7 +125,7 @@ class SnapshotWriter:
         raise StorageError(f"the process that wrote the snapshot of entry {child.index} failed with exit code {code}")
 
     def abandon(self) -> bool:
-        """End a child that is still writing, for the room that its file takes; True where there was one to end.
+        """End a child that is still writing, for the space that its file takes; True where there was one to end.
 
         The file goes when the child is gone, at a later `poll`: one that hangs in the disk may take long to end.
         """
@@ -217,8 +217,8 @@ class NodeSnapshots:
                 longest_stall_ms=milliseconds(self.stalls.take_recent_s()),
             )
 
-    def give_up_if_room_is_needed(self) -> None:
-        if not self.member.has_room_for_snapshots and self.writer.abandon():
+    def give_up_if_space_is_needed(self) -> None:
+        if not self.member.has_space_for_snapshots and self.writer.abandon():
             _log.warning("stopped writing a snapshot, because the log needs the disk space")
 
     def install_if_due(self) -> None:
@@ -241,7 +241,7 @@ class NodeSnapshots:
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):
             self.member.raft.as_follower.installation_failed(
-                installation, lacks_room=isinstance(failure, StorageFullError)
+                installation, lacks_space=isinstance(failure, StorageFullError)
             )
             _log.error(
                 "a snapshot from a peer was discarded; the peer has to send it again", index=index, error=str(failure)

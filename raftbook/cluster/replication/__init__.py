@@ -19,7 +19,7 @@
 
     journal              the core's view of the log, kept in memory and written to the write-ahead log
 
-    storage/             the write-ahead log in segments of records, snapshots, and the room on the disk
+    storage/             the write-ahead log in segments of records, snapshots, and the space on the disk
     network/             messages, their frames, the connections to peers, and the id that binds them to a cluster
 
 PYSYNCOBJ.md says why so little of PySyncObj is used as it stands.

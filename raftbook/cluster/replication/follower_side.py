@@ -64,8 +64,8 @@ class FollowerSide:
         """A snapshot that has come from the leader, until it is installed or has failed."""
         self.installation: Installation | None = None
         """A snapshot that has come from the leader and is to be prepared (see Installation)."""
-        self.lacks_room_bytes = 0
-        """How large a snapshot from the leader was, for which the disk had no room."""
+        self.lacks_space_bytes = 0
+        """How large a snapshot from the leader was, for which the disk had no space."""
 
     def connected(self, peer: str) -> None:
         """On a new connection, the logs are compared anew."""
@@ -149,7 +149,7 @@ class FollowerSide:
     def _follow(self, peer: str, term: int) -> None:
         if peer != self._core.leader:
             # It may hold the entries for which another leader had to send a snapshot.
-            self.lacks_room_bytes = 0
+            self.lacks_space_bytes = 0
         self._voter_side.leader_heard()
         self._core.follow(peer, term)
 
@@ -184,11 +184,11 @@ class FollowerSide:
             message = f"{peer} sent a snapshot that differs from its announcement: {error}"
             raise ProtocolError(message) from error
         except StorageFullError:
-            # The leader is not answered; it begins anew after a while, or when this member has said that it has room.
+            # The leader is not answered; it begins anew after a while, or when this member has said that it has space.
             self._collector.abort()
-            self.lacks_room_bytes = chunk.size_bytes
+            self.lacks_space_bytes = chunk.size_bytes
             return
-        self.lacks_room_bytes = 0
+        self.lacks_space_bytes = 0
         self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, received_bytes))
         if info is not None:
             self._collected = (info, comparison)
@@ -227,13 +227,13 @@ class FollowerSide:
             if comparison.term == self._core.term:
                 self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
 
-    def installation_failed(self, installation: Installation, *, lacks_room: bool) -> None:
+    def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
         """It could not be prepared: the leader has to send one from the beginning."""
         assert installation is self.installation
         self.installation = self._collected = None
         self._snapshots.drop_incoming()
         info = installation.info
-        if lacks_room:
-            self.lacks_room_bytes = info.size_bytes
+        if lacks_space:
+            self.lacks_space_bytes = info.size_bytes
         if self._core.leader is not None:
             self._transport.send(self._core.leader, SnapshotReply(self._core.term, info.index, 0))

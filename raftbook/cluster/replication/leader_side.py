@@ -235,13 +235,13 @@ class LeaderSide:
         self._sender.forget(peer)
 
     def pause(self, peer: str) -> None:
-        """`peer` has no room for more: whenever this member leads, it sends it heartbeats alone."""
+        """`peer` has no space for more: whenever this member leads, it sends it heartbeats alone."""
         if peer not in self._replicator.paused:
             self._replicator.paused.add(peer)
             self._sender.forget(peer)
 
     def resume(self, peer: str) -> None:
-        """`peer` has room again."""
+        """`peer` has space again."""
         self._replicator.paused.discard(peer)
 
     def followers(self) -> dict[str, Follower]:
@@ -254,7 +254,7 @@ class LeaderSide:
                 answers=self._core.answered_at(peer) >= answered_since,
                 is_trusted=progress.is_voter,
                 missing_entries=self._journal.last_index - progress.match_index,
-                has_room=peer not in self._replicator.paused,
+                has_space=peer not in self._replicator.paused,
             )
         return found
 

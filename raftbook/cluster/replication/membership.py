@@ -77,13 +77,13 @@ class Follower(NamedTuple):
     is_trusted: bool
     """It says that its disk holds all that it ever promised, so that its vote may count."""
     missing_entries: int
-    has_room: bool = True
-    """Its disk has room for more entries."""
+    has_space: bool = True
+    """Its disk has space for more entries."""
 
     @property
     def helps(self) -> bool:
         """With its vote, it helps to commit entries."""
-        return self.answers and self.is_trusted and self.has_room
+        return self.answers and self.is_trusted and self.has_space
 
 
 class VoterStep(NamedTuple):
@@ -130,7 +130,7 @@ def _obstacle(follower: Follower | None) -> str:
     """What has to happen before a node can get a vote; empty if it can get one now."""
     if follower is None:
         return "it is connected to the leader"
-    if not follower.has_room:
+    if not follower.has_space:
         return "its disk has room"
     if follower.missing_entries >= MOST_MISSING_ENTRIES:
         return f"it has caught up; it lacks {follower.missing_entries:,} entries of the log"

@@ -34,16 +34,16 @@ def check_sessions(state: State, sessions: Sessions) -> None:
         _require(found is session, "no two sessions have the same name")
         _check_connection(state, session)
         _check_reports(state, session)
-        _require(sessions.has_rooms or session.outbox.count <= sessions.share, "a session keeps its share of reports")
+        _require(sessions.has_pools or session.outbox.count <= sessions.share, "a session keeps its share of reports")
         _check_marks(session)
-        is_limited = sessions.has_rooms and session.outbox.sends_reports
-        most = sessions.room.most_numbered if is_limited else None
+        is_limited = sessions.has_pools and session.outbox.sends_reports
+        most = sessions.pools.most_numbered if is_limited else None
         _require(session.outbox.most_numbered in (None, most), "only a mark for reports has a limit, from level 5 on")
         _check_names(state, session)
     owned = [order_id for session in everyone for order_id in session.live]
     _require(len(owned) == len(dict.fromkeys(owned)), "a live order has one session, which is of its account")
     _require(sessions.report_count == sum(one.outbox.count for one in everyone), "the reports are counted")
-    _require(sessions.report_count <= max(sessions.room.most_in_all, MOST_SESSIONS), "the reports are limited")
+    _require(sessions.report_count <= max(sessions.pools.most_in_all, MOST_SESSIONS), "the reports are limited")
     times = [forget_time(session) for session in everyone]
     earliest = min([time for time in times if time is not None], default=None)
     _require(sessions.forget_at == earliest, "the next session is forgotten in time")

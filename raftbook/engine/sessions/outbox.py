@@ -159,7 +159,7 @@ class Outbox:
     def _first_waiting(self) -> int:
         return self.mark_report + (self.limit - self.mark_number if self.sends_reports else 0)
 
-    # What decides about its room.
+    # What decides about its pool.
 
     @property
     def owed_count(self) -> int:

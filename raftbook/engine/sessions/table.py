@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter
 
+from raftbook.engine.sessions.pools import READ_AFTER_NS, ReportPools
 from raftbook.engine.sessions.request import RequestOfSession
-from raftbook.engine.sessions.room import READ_AFTER_NS, Room
 from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import (
@@ -31,7 +31,7 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_SESSIONS,
     MOST_SESSIONS_OF_ACCOUNT,
-    SESSION_ROOM_LEVEL,
+    REPORT_POOLS_LEVEL,
     SESSIONS_KEPT_NS,
     Reason,
     SessionType,
@@ -96,11 +96,11 @@ class Sessions(Observer):
         "by_account",
         "by_id",
         "forget_at",
-        "has_rooms",
+        "has_pools",
         "last_id",
+        "pools",
         "report_count",
         "request",
-        "room",
         "share",
         "to_rename",
     )
@@ -111,9 +111,9 @@ class Sessions(Observer):
         self.last_id = 0
         self.forget_at: int | None = None
         self.report_count = 0
-        self.room = Room(CLOSED_ORDERS_KEPT)
-        self.has_rooms = False
-        """Whether `room` says which reports are dropped. At feature level 4, each session keeps its `share`."""
+        self.pools = ReportPools(CLOSED_ORDERS_KEPT)
+        self.has_pools = False
+        """Whether `pools` say which reports are dropped. At feature level 4, each session keeps its `share`."""
         self.share = 0
         """An equal share of the spare reports."""
         # The request at work.
@@ -152,7 +152,7 @@ class Sessions(Observer):
 
         Those that never had a report go first, and the newest of them. So a flood of logons replaces its own sessions.
         """
-        if not self.has_rooms:
+        if not self.has_pools:
             return None
         of_account = self.by_account.get(account, [])
         account_has_room = _has_room(of_account, MOST_SESSIONS_OF_ACCOUNT, session_type)
@@ -190,8 +190,8 @@ class Sessions(Observer):
         self.by_id[session.session_id] = session
         self.by_account.setdefault(session.account, []).append(session)
         self.report_count += session.outbox.count
-        self.measure_room(state)
-        if not self.has_rooms:
+        self.measure_pools(state)
+        if not self.has_pools:
             for other in self.by_id.values():
                 if other.outbox.count > self.share:
                     self._keep_at_most(other, self.share)
@@ -209,14 +209,14 @@ class Sessions(Observer):
         if not self.by_account[session.account]:
             del self.by_account[session.account]
         self.report_count -= session.outbox.count
-        self.measure_room(state)
+        self.measure_pools(state)
 
-    def measure_room(self, state: State) -> None:
+    def measure_pools(self, state: State) -> None:
         """Call this when the feature level or the number of sessions has changed."""
         state.writer.observer = self if self.by_id else None
-        self.room = Room(state.registry.closed.kept)
-        self.has_rooms = state.feature_level >= SESSION_ROOM_LEVEL
-        self.share = max(1, min(self.room.spare_of_one, self.room.most_spare // max(1, len(self.by_id))))
+        self.pools = ReportPools(state.registry.closed.kept)
+        self.has_pools = state.feature_level >= REPORT_POOLS_LEVEL
+        self.share = max(1, min(self.pools.spare_of_one, self.pools.most_spare // max(1, len(self.by_id))))
 
     def note_idleness(self, writer: EventWriter, session: Session) -> None:
         """Call this when it gets or loses a connection, or loses an order. O(1), but O(sessions) for a logon."""
@@ -395,19 +395,19 @@ class Sessions(Observer):
         """O(1), and O(sessions) once for each batch of reports."""
         session.outbox.add(report)
         self.report_count += 1
-        if not self.has_rooms:
+        if not self.has_pools:
             if session.outbox.count > self.share:
                 self._keep_at_most(session, self.share)
-        elif self.report_count % self.room.batch == 0 and self.report_count > self.room.spare_of_one:
+        elif self.report_count % self.pools.batch == 0 and self.report_count > self.pools.spare_of_one:
             self._make_room(writer.time)
 
     def _make_room(self, time: int) -> None:
-        """One batch of reports has come. Up to two go, so that a room that is too full empties step by step."""
+        """One batch of reports has come. Up to two go, so that a pool that is too full empties step by step."""
         for _ in range(2):
-            loser = self.room.loser(self.by_id, time)
+            loser = self.pools.loser(self.by_id, time)
             if loser is None:
                 return
-            self._keep_at_most(loser, loser.outbox.count - self.room.batch)
+            self._keep_at_most(loser, loser.outbox.count - self.pools.batch)
 
     def _keep_at_most(self, session: Session, most_reports: int) -> None:
         self.report_count -= session.outbox.count - most_reports

@@ -151,7 +151,7 @@ class Level5(Level5Rules):
     # A2: many endings.
 
     @property
-    def _room(self) -> i64:
+    def _budget(self) -> i64:
         """How many more events the command at work may have. A plain call finishes its work."""
         if self._writer.is_call:
             return MAX_INTEGER
@@ -182,7 +182,7 @@ class Level5(Level5Rules):
 
     def cancel_groups(self, groups: list[OrderGroup], reason: Reason) -> int:
         count, merged = 0, MergedGroups(groups)
-        while self._room > 0 and (order := merged.first()) is not None:
+        while self._budget > 0 and (order := merged.first()) is not None:
             ended = [order] if order.order_list is None else order.order_list.orders
             count += len([one for one in ended if one.group is not None and one.group.reason is None])
             self._end(order, reason)
@@ -199,13 +199,13 @@ class Level5(Level5Rules):
         self._left_over.add(group)
 
     def expire_orders(self, time: int) -> None:
-        for order in self._registry.expiries.due(time, max(0, self._room)):
-            if order.is_live and self._room > 0:  # It may have ended with another order of its list.
+        for order in self._registry.expiries.due(time, max(0, self._budget)):
+            if order.is_live and self._budget > 0:  # It may have ended with another order of its list.
                 self._end(order, Reason.EXPIRED)
         self._expired_until = time
 
     def _cancel_left_over(self) -> None:
-        while self._room > 0 and (order := self._left_over.first()) is not None:
+        while self._budget > 0 and (order := self._left_over.first()) is not None:
             assert order.group is not None
             assert order.group.reason is not None
             self._end(order, order.group.reason)
@@ -228,10 +228,10 @@ class Level5(Level5Rules):
         if book.place in self.behind:
             return
         writer = self._writer
-        room: int = MAX_INTEGER if writer.is_call else self._most_events
-        queue, began_at = _LimitedQueue(book, self._registry, writer, room), writer.event_count
+        budget: int = MAX_INTEGER if writer.is_call else self._most_events
+        queue, began_at = _LimitedQueue(book, self._registry, writer, budget), writer.event_count
         queue.take_due()
-        while queue.waiting and writer.event_count - began_at < room:
+        while queue.waiting and writer.event_count - began_at < budget:
             due = queue.waiting.popleft()
             order = due if isinstance(due, Order) else due.orders[0]
             if not (order.is_live and self.end_if_ending(order)):
@@ -248,7 +248,7 @@ class Level5(Level5Rules):
 
     def go_on(self) -> None:
         for place in sorted(self.behind):
-            if self._room > 0:
+            if self._budget > 0:
                 run_due_orders(self.behind.pop(place), self._registry, self._writer)
         self._cancel_left_over()
 

@@ -24,7 +24,7 @@ from typing import Final
 
 from raftbook.market_data.candles import DETAILS
 from raftbook.records.history.items import decode_end, decode_transfer, place_of, trade_id_of
-from raftbook.records.history.sections import Blocks
+from raftbook.records.history.sections import HistoryBlocks
 from raftbook.vocabulary.codes import ORDER_CANCELED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 
@@ -66,7 +66,7 @@ def take_over(connection: Connection) -> str:
     return f'{rename} {details} CREATE VIEW IF NOT EXISTS state AS SELECT * FROM "{_REFUSAL}";'  # noqa: S608
 
 
-def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: Blocks) -> Iterator[int]:
+def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: HistoryBlocks) -> Iterator[int]:
     """The large blocks in which one of these accounts or symbols occurs. With None, all of them."""
     order, limits = "DESC" if within.newest_first else "ASC", (within.first, min(within.last, LAST_LARGE_BLOCK))
     if names is None:

@@ -33,7 +33,7 @@ from raftbook.records.history.money.movements import (
 )
 from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.postings import ADJUSTED, PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
-from raftbook.records.history.sections import Blocks, Wanted, add_stored_sums, blocks_with
+from raftbook.records.history.sections import HistoryBlocks, Wanted, add_stored_sums, blocks_with
 from raftbook.records.history.store import Reader, read_block, read_fresh
 from raftbook.vocabulary.codes import BUY, MONEY_MOVED, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
@@ -131,19 +131,19 @@ class Ledger:
 
     # Lines.
 
-    def pieces(self, within: Blocks) -> Iterator[list[Line]]:
+    def pieces(self, within: HistoryBlocks) -> Iterator[list[Line]]:
         """The lines of each block, up to the log index of the holdings. Those of a block are in log order."""
         for number in self._blocks(within):
             yield [line for line in self._lines_in(number) if line.place.log_index <= self._holdings.index]
 
-    def _blocks(self, within: Blocks) -> Iterator[int]:
+    def _blocks(self, within: HistoryBlocks) -> Iterator[int]:
         connection, newest_first = self._reader.connection, within.newest_first
         of_each = [blocks_with(connection, self._reader.newest, wanted, within) for wanted in self._wanted]
         small = (number for number, _ in groupby(heapq.merge(*of_each, reverse=newest_first)))
         parts = [self._large_blocks(within), small, [_FRESH] if within.first <= _FRESH == within.last else []]
         return chain.from_iterable(reversed(parts) if newest_first else parts)
 
-    def _large_blocks(self, within: Blocks) -> Iterable[int]:
+    def _large_blocks(self, within: HistoryBlocks) -> Iterable[int]:
         return large_blocks_with(self._reader.connection, self._names, within) if self._reader.has_large_blocks else ()
 
     def _items_in(self, number: int) -> list[bytes]:
@@ -175,7 +175,7 @@ class Ledger:
 
     def _from_zero(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
         """The balance after each line, in fine units. Empty if they cannot be counted."""
-        balances = (yield from self._got_in(Blocks(0, lines[0].block - 1))) if lines else None
+        balances = (yield from self._got_in(HistoryBlocks(0, lines[0].block - 1))) if lines else None
         if balances is None:
             return []
         for line in self._lines_in(lines[0].block)[: lines[0].position]:
@@ -188,7 +188,7 @@ class Ledger:
 
     def _from_now(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
         """As `_from_zero`, for lines of which the newest comes first."""
-        since = (yield from self._got_in(Blocks(lines[0].block + 1, _FRESH))) if lines else None
+        since = (yield from self._got_in(HistoryBlocks(lines[0].block + 1, _FRESH))) if lines else None
         if since is None:
             return []
         balances = self._at_end()
@@ -210,12 +210,12 @@ class Ledger:
         last_before, first_after = self._indexes_around(time, block)
         counted = []
         if not extent.removed_up_to and all(first_after <= gap.after for gap in extent.gaps):
-            got = yield from self._got_in(Blocks(0, block - 1))
+            got = yield from self._got_in(HistoryBlocks(0, block - 1))
             if got is not None:
                 got.update(_sums_of(line for line in lines if line.place.timestamp < time))
                 counted.append(got)
         if last_before >= extent.complete_from:
-            since = yield from self._got_in(Blocks(block + 1, _FRESH))
+            since = yield from self._got_in(HistoryBlocks(block + 1, _FRESH))
             if since is not None:
                 since.update(_sums_of(line for line in lines if line.place.timestamp >= time))
                 counted.append(self._at_end())
@@ -245,11 +245,13 @@ class Ledger:
     def _at_end(self) -> Counter[str]:
         """The balances at the end of the history, which may have gone on since the question. In fine units."""
         balances = Counter({one.asset: fine_units(*one.balance) for one in self._holdings.balances})
-        latest = (line for block in self._blocks(Blocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1])
+        latest = (
+            line for block in self._blocks(HistoryBlocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1]
+        )
         balances.update(_sums_of(takewhile(lambda line: line.place.log_index > self._holdings.index, latest)))
         return balances
 
-    def _got_in(self, within: Blocks) -> Generator[None, None, Counter[str] | None]:
+    def _got_in(self, within: HistoryBlocks) -> Generator[None, None, Counter[str] | None]:
         """What the account got in these blocks, in fine units by asset. None if too many of them are large."""
         if within.first > within.last:
             return Counter()
@@ -269,7 +271,7 @@ def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
     if reader.extent.complete_from or reader.has_large_blocks:
         return None
     connection, sums = reader.connection, Sums()
-    for rest in add_stored_sums(connection, sums, (COLLECTED,), Blocks(0, _FRESH)):
+    for rest in add_stored_sums(connection, sums, (COLLECTED,), HistoryBlocks(0, _FRESH)):
         for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL, ADJUSTED)), rest):
             add_money(sums, read_block(connection, number))
             yield

@@ -1,4 +1,4 @@
-"""The index of the history: a tree that leads from an account, a symbol or an order to its blocks.
+"""The index of the history: a tree that leads from an account, a symbol or an order to its history blocks.
 
 A section of level 0 has the rows (postings.py) of about a thousand blocks. When CHILDREN sections of one level follow
 each other, they get a parent. The rows of a parent point to its children instead of to blocks. A search begins at the
@@ -58,8 +58,8 @@ _ROW: Final = "SELECT row FROM postings WHERE section = ? AND name = ?"
 _SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
-class Blocks(NamedTuple):
-    """The numbers of blocks from `first` to `last`, and the order in which they are wanted."""
+class HistoryBlocks(NamedTuple):
+    """The numbers of history blocks from `first` to `last`, and the order in which they are wanted."""
 
     first: int
     last: int
@@ -88,7 +88,7 @@ class _Section(NamedTuple):
     place: int | None
 
 
-def _children(connection: Connection, parent: int, within: Blocks | None = None) -> list[_Section]:
+def _children(connection: Connection, parent: int, within: HistoryBlocks | None = None) -> list[_Section]:
     rows = connection.execute(f"{_SECTIONS} WHERE parent = ? ORDER BY first", (parent,))
     if within is None:
         return [*map(_Section._make, rows)]
@@ -99,7 +99,7 @@ def _children(connection: Connection, parent: int, within: Blocks | None = None)
 # --- Searching --------------------------------------------------------------------------------------------------------
 
 
-def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int]:
+def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     """The blocks that have what is wanted. `newest` is the index of the blocks after the last section."""
     if within.newest_first:
         yield from _in_memory(newest, wanted, within)
@@ -110,7 +110,7 @@ def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within
 
 
 def blocks_of_order(
-    connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: Blocks
+    connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: HistoryBlocks
 ) -> Iterator[int]:
     """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
     keys = {order_key(order_id)}
@@ -126,12 +126,12 @@ def blocks_of_order(
         yield from part
 
 
-def _in_memory(newest: Postings, wanted: Wanted, within: Blocks) -> Iterator[int]:
+def _in_memory(newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     if newest.first <= within.last:
         yield from _inside(newest.first, wanted.places(map(newest.row, wanted.names)), within)
 
 
-def _in_section(connection: Connection, section: _Section, wanted: Wanted, within: Blocks) -> Iterator[int]:
+def _in_section(connection: Connection, section: _Section, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     places = wanted.places(row for name in wanted.names for (row,) in connection.execute(_ROW, (section.id, name)))
     if places and section.level == 0:
         yield from _inside(section.first, places, within._replace(last=min(within.last, section.last)))
@@ -141,22 +141,28 @@ def _in_section(connection: Connection, section: _Section, wanted: Wanted, withi
                 yield from _in_section(connection, child, wanted, within)
 
 
-def _inside(first: int, places: Iterable[int], within: Blocks) -> Iterator[int]:
+def _inside(first: int, places: Iterable[int], within: HistoryBlocks) -> Iterator[int]:
     numbers = (first + place for place in sorted(places, reverse=within.newest_first))
     return (number for number in numbers if within.first <= number <= within.last)
 
 
-def add_stored_sums(connection: Connection, sums: Sums, accounts: Sequence[str], within: Blocks) -> list[Blocks]:
+def add_stored_sums(
+    connection: Connection, sums: Sums, accounts: Sequence[str], within: HistoryBlocks
+) -> list[HistoryBlocks]:
     """Add the sums of all sections that lie wholly `within`. Returns the ranges of blocks that they leave out."""
     whole = [*_whole_sections(connection, _ROOT, within)]
     for section in whole:
         for account in accounts:
             for (row,) in connection.execute(_ROW, (section.id, SUMS + account)):
                 sums.add_row(account, row)
-    return [Blocks(within.first, whole[0].first - 1), Blocks(whole[-1].last + 1, within.last)] if whole else [within]
+    return (
+        [HistoryBlocks(within.first, whole[0].first - 1), HistoryBlocks(whole[-1].last + 1, within.last)]
+        if whole
+        else [within]
+    )
 
 
-def _whole_sections(connection: Connection, parent: int, within: Blocks) -> Iterator[_Section]:
+def _whole_sections(connection: Connection, parent: int, within: HistoryBlocks) -> Iterator[_Section]:
     for section in _children(connection, parent, within):
         if within.first <= section.first and section.last <= within.last:
             yield section
@@ -204,7 +210,7 @@ def grow_tree(connection: Connection) -> bool:
 
 def _fill(connection: Connection, parent: _Section) -> None:
     """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
-    children = _children(connection, _ROOT, Blocks(parent.first, parent.last))
+    children = _children(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
     (done,) = connection.execute("SELECT max(name) FROM postings WHERE section = ?", (parent.id,)).fetchone()
     sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
     cursors = [connection.execute(sql, (child.place, child.id, done or YOUNG + "~")) for child in children]
@@ -232,7 +238,7 @@ def drop_sections_before(connection: Connection, first: int) -> None:
     _drop(connection, "last < ?", first)
 
 
-def cut_sections(connection: Connection, last: int, sums_of: Callable[[Blocks], Sums]) -> None:
+def cut_sections(connection: Connection, last: int, sums_of: Callable[[HistoryBlocks], Sums]) -> None:
     """The blocks after `last` have been removed. New blocks may get the same numbers.
 
     The section with the last block gets new sums. Its parents go, and grow again.
@@ -243,7 +249,7 @@ def cut_sections(connection: Connection, last: int, sums_of: Callable[[Blocks], 
     _drop(connection, "level > 0 AND last > ?", last)
     for section, first in connection.execute("SELECT id, first FROM sections WHERE last > ?", (last,)).fetchall():
         connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
-        _add_sums(connection, section, sums_of(Blocks(first, last)))
+        _add_sums(connection, section, sums_of(HistoryBlocks(first, last)))
         connection.execute("UPDATE sections SET last = ? WHERE id = ?", (last, section))
 
 

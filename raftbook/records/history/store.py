@@ -582,7 +582,7 @@ class Store:
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
         self.begun = []
 
-    def _sums_of(self, blocks: sections.Blocks) -> Sums:
+    def _sums_of(self, blocks: sections.HistoryBlocks) -> Sums:
         sums = Sums()
         for _, items in self._blocks("WHERE number BETWEEN ? AND ?", blocks.first, blocks.last):
             add_money(sums, items)

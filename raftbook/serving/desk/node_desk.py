@@ -26,11 +26,11 @@ from raftbook.security.hmac_secrets import read_master
 from raftbook.serving.desk.caller import Caller, Rules
 from raftbook.serving.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.desk.disclosure import ReportWriter
-from raftbook.serving.desk.entry import OrderEntry, RequestEntry, check_not_draining
 from raftbook.serving.desk.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.serving.desk.feeds.staleness import StaleNotices
 from raftbook.serving.desk.keys import ClusterKeys
 from raftbook.serving.desk.reads import Reads
+from raftbook.serving.desk.reception import Reception, RequestReception, check_not_draining
 from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.desk.request import Request, random_client_order_id
 from raftbook.serving.desk.service import Service
@@ -55,7 +55,7 @@ class NodeDesk(Desk):
         rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
         super().__init__(config.limits, rules, keys)
         self._service = service
-        self._entry = RequestEntry(service, Caller(rules, ""))
+        self._reception = RequestReception(service, Caller(rules, ""))
         self.clock = service.clock
         self.origin = service.origin
         self.listen_to_entries = service.listen_to_feed
@@ -167,8 +167,8 @@ class NodeDesk(Desk):
     def submit(
         self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
     ) -> Coroutine[None, None, Sequence[Report]]:
-        """See `RequestEntry.submit`."""
-        return self._entry.submit(caller, commands, wait_s, when_joined)
+        """See `RequestReception.submit`."""
+        return self._reception.submit(caller, commands, wait_s, when_joined)
 
     def writer(self, caller: Caller) -> ReportWriter:
         return ReportWriter(self._service.state.exchange.instruments, caller)
@@ -202,14 +202,14 @@ class NodeVisit(Visit):
         super().__init__(desk, caller, client)
         self._desk = desk
         self._service = service
-        self._entry = OrderEntry(service, caller, client.answer)
+        self._reception = Reception(service, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
 
     # Commands.
 
     @property
     def outstanding(self) -> int:
-        return self._entry.outstanding
+        return self._reception.outstanding
 
     def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
         admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
@@ -227,12 +227,12 @@ class NodeVisit(Visit):
         return {executed[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[Request]) -> None:
-        self._entry.enter(requests)
+        self._reception.enter(requests)
 
     async def _finish(self) -> None:
         self._desk.stale_notices.closed(self.client.outlet)
         self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
-        await self._entry.close()
+        await self._reception.close()
 
     async def _cancel_all(self, command: CancelAll) -> None:
         for pause_s in _PAUSES_S:

@@ -2,9 +2,9 @@
 
 It can do and learn only what its API key can, and it believes no single node.
 
-    books.py      PURE: the mirror and the blocks, as the messages of the tape move them
-    folder.py     what was confirmed, on disk: the voters, the hashes, the checkpoint, and evidence
-    follower.py   gets books that a majority has, and then the tape, from one node after the other
-    auditor.py    has the voters confirm the tape, and stops the instance if they sign something false
-    desk.py       books are local, and all else goes to the venue
+    books.py        PURE: the mirror and the blocks, as the messages of the tape move them
+    folder.py       what was confirmed, on disk: the voters, the hashes, the checkpoint, and evidence
+    tape_reader.py  gets books that a majority has, and then the tape, from one node after the other
+    auditor.py      has the voters confirm the tape, and stops the instance if they sign something false
+    desk.py         books are local, and all else goes to the venue
 """

@@ -1,6 +1,6 @@
 """Has the voters confirm the tape once a second, and stops the instance if a majority signs something false.
 
-What one node says never accuses the venue. It only makes the follower take new books from another node.
+What one node says never accuses the venue. It only makes the tape reader take new books from another node.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 from raftbook.serving.instance.books import Books, Breach
 from raftbook.serving.instance.folder import InstanceFolder, Record
-from raftbook.serving.instance.follower import Follower, problem_text
+from raftbook.serving.instance.tape_reader import TapeReader, problem_text
 from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT, Blocks, Tree
 from raftbook.tape.records import encode_books
 from raftbook.vocabulary.types import SECOND_NS
@@ -80,7 +80,7 @@ class Auditor:
 
     def __init__(self, client: RaftbookClient, folder: InstanceFolder, given: Voters | None = None) -> None:
         self.folder = folder
-        self.follower = Follower(client, lambda: self.voters)
+        self.tape_reader = TapeReader(client, lambda: self.voters)
         self.problem: str | None = None
         """Why the last round has confirmed nothing."""
         self._client = client
@@ -114,11 +114,11 @@ class Auditor:
     @property
     def stale_since(self) -> int | None:
         """The time from which the books may be out of date or false; None while they are confirmed."""
-        follower, (confirmed_at, confirmed_time) = self.follower, self._confirmed or (float("-inf"), time.time_ns())
-        is_doubted = follower.is_refuted or follower.books is None or follower.books.breach is not None
+        reader, (confirmed_at, confirmed_time) = self.tape_reader, self._confirmed or (float("-inf"), time.time_ns())
+        is_doubted = reader.is_refuted or reader.books is None or reader.books.breach is not None
         if is_doubted or asyncio.get_running_loop().time() - confirmed_at > STALE_S:
             return confirmed_time
-        lost = follower.lost
+        lost = reader.lost
         return lost[1] if lost is not None and asyncio.get_running_loop().time() - lost[0] > UNLINKED_S else None
 
     async def run(self) -> NoReturn:
@@ -128,7 +128,7 @@ class Auditor:
             VenueFaultError: the venue has signed something false, or is no longer the same.
             RaftbookError: the folder cannot be written, the key is refused, or the tape is of a later release.
         """
-        tasks = [asyncio.create_task(self.follower.run()), asyncio.create_task(self._run_rounds())]
+        tasks = [asyncio.create_task(self.tape_reader.run()), asyncio.create_task(self._run_rounds())]
         try:
             done, _ = await asyncio.wait([*tasks, self._fault], return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
@@ -139,7 +139,7 @@ class Auditor:
 
     async def _run_rounds(self) -> NoReturn:
         loop = asyncio.get_running_loop()
-        await self.follower.reach(lambda: self.follower.books is not None, BEHIND_S)
+        await self.tape_reader.reach(lambda: self.tape_reader.books is not None, BEHIND_S)
         while True:
             began = loop.time()
             try:
@@ -213,23 +213,23 @@ class Auditor:
     async def _confirm(self, *, insists: bool) -> None:
         """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing."""
         began = asyncio.get_running_loop().time(), time.time_ns()
-        follower, record = self.follower, self.folder.record
-        books = None if follower.is_refuted else follower.books
+        reader, record = self.tape_reader, self.folder.record
+        books = None if reader.is_refuted else reader.books
         blocks = Blocks() if books is None else books.blocks
         size, is_open, second = blocks.tree.size, bool(blocks.chain), blocks.second
         insists, self._last_size = insists or (is_open and size == self._last_size), size
         signed = await self._checkpoint(max(size, 0 if record is None else record.tree.size), insists=insists)
-        is_reached = books is not None and await follower.reach(lambda: blocks.tree.size >= signed.size, BEHIND_S)
+        is_reached = books is not None and await reader.reach(lambda: blocks.tree.size >= signed.size, BEHIND_S)
         own = blocks.tree_at(signed.size) if is_reached else None
         hashes = None if record is None else await self._hashes_between(record, signed, blocks)
-        if books is None or follower.books is not books or follower.is_refuted:
-            raise NoQuorumError(follower.problem or "the instance takes new books")
+        if books is None or reader.books is not books or reader.is_refuted:
+            raise NoQuorumError(reader.problem or "the instance takes new books")
         stays_open = insists and is_open and signed.size == size
         is_made_up = stays_open and abs(self._client.log_time_now // SECOND_NS - second) > OPEN_BLOCK_S
         if own is None or own.root != signed.root or signed.size < size or is_made_up:
             has_lied = own is not None or signed.size < size
             problem = "its tape is not the one that the majority signs" if has_lied else "it lags behind the majority"
-            follower.leave(problem, has_lied=has_lied)
+            reader.leave(problem, has_lied=has_lied)
             raise NoQuorumError(f"the instance has left the node that sent the tape: {problem}")
         if books.breach is not None and books.breach.block < signed.size:
             raise self._broken(books, books.breach, signed)
@@ -317,11 +317,11 @@ class Auditor:
 
     async def _check_suspect(self) -> None:
         """A fill that the tape lacks counts against the venue only with a receipt, and after its block is confirmed."""
-        follower, books = self.follower, self.follower.books
-        if not follower.suspects or books is None:
+        reader, books = self.tape_reader, self.tape_reader.books
+        if not reader.suspects or books is None:
             return
-        follower.suspects.rotate(-1)  # If this one stays undecided, the next round takes another.
-        suspect = follower.suspects[-1]
+        reader.suspects.rotate(-1)  # If this one stays undecided, the next round takes another.
+        suspect = reader.suspects[-1]
         trade_id = str(suspect.told["trade_id"])[:20]
         try:
             names = {"account": suspect.account, "trade_id": trade_id}
@@ -331,13 +331,13 @@ class Auditor:
         except ProblemError as refusal:
             if refusal.code == NotHeldError.code:
                 _log.warning("a fill cannot be checked", trade_id=trade_id, why=str(refusal))
-                follower.suspects = deque(fill for fill in follower.suspects if fill is not suspect)
+                reader.suspects = deque(fill for fill in reader.suspects if fill is not suspect)
                 return
         else:
             await self._check_receipt(books, receipt)
-        follower.forget(suspect.url)
-        if follower.books is books and follower.url == suspect.url:
-            follower.leave(f"it reported a fill in trade {trade_id} that the voters do not sign", has_lied=True)
+        reader.forget(suspect.url)
+        if reader.books is books and reader.url == suspect.url:
+            reader.leave(f"it reported a fill in trade {trade_id} that the voters do not sign", has_lied=True)
 
     async def _check_receipt(self, books: Books, receipt: str) -> None:
         """Raises VenueFaultError if the confirmed tape of these books lacks the fill."""
@@ -346,7 +346,7 @@ class Auditor:
         await asyncio.sleep(2 * ROUND_S)
         self._least_size = (await self._proven_newest()).size  # It seals the block of the fill.
         await self._confirm(insists=False)
-        if self.follower.books is books and books.breach is None and books.lacks(fill):
+        if self.tape_reader.books is books and books.breach is None and books.lacks(fill):
             assert self.folder.checkpoint is not None
             what = f"the fill of {fill['account']} in trade {fill['trade_id']}"
             files = {"receipt": receipt, "checkpoint": self.folder.checkpoint.note.format()}
@@ -383,7 +383,7 @@ class Auditor:
 
     def status(self) -> Json:
         """The document of GET /v1/instance."""
-        record, checkpoint, follower = self.folder.record, self.folder.checkpoint, self.follower
+        record, checkpoint, reader = self.folder.record, self.folder.checkpoint, self.tape_reader
         confirmed = None
         if record is not None and checkpoint is not None:
             confirmed = {
@@ -393,16 +393,16 @@ class Auditor:
                 "checkpoint": checkpoint.note.format(),
                 "time": None if self._confirmed is None else self._confirmed[1],
             }
-        stale_since, books = self.stale_since, follower.books
+        stale_since, books = self.stale_since, reader.books
         return {
             "status": "confirmed" if stale_since is None else "stale",
             "stale_since": stale_since,
-            "problem": None if stale_since is None else follower.problem or self.problem,
+            "problem": None if stale_since is None else reader.problem or self.problem,
             "cluster_id": self.voters.cluster_id,
             "voters": list(self.voters.names),
             "voters_version": self.voters.version,
-            "node_url": follower.url,
-            "log_index": follower.feed.index,
+            "node_url": reader.url,
+            "log_index": reader.feed.index,
             "confirmed": confirmed,
             "unconfirmed_blocks": 0
             if books is None or record is None
@@ -411,6 +411,6 @@ class Auditor:
             "unchecked": [] if record is None else [period._asdict() for period in record.unchecked],
             "checked_trades": self._checked_trades,
             "found_fills": self._found_fills,
-            "checked_accounts": follower.accounts,
+            "checked_accounts": reader.accounts,
             "earlier_records": self.folder.earlier_records(),
         }

@@ -37,7 +37,7 @@ class _NoMap(ShardMap):
 
     def __init__(self, auditor: Auditor, key: KeyRecord | None) -> None:
         super().__init__(VENUE, ())
-        self._watch = auditor.follower.watch if key is None or ALL_ACCOUNTS in key.accounts else lambda _: None
+        self._watch = auditor.tape_reader.watch if key is None or ALL_ACCOUNTS in key.accounts else lambda _: None
 
     def route(self, fields: Mapping[str, object]) -> Routed:
         op, account = value_of_field(fields.get("op")), value_of_field(fields.get("account")) or DEFAULT_ACCOUNT
@@ -70,7 +70,7 @@ class InstanceDesk(ShardDesk):
         self.earlier_cluster_ids = ()
         self._visits: weakref.WeakSet[_InstanceVisit] = weakref.WeakSet()
         for account in () if key is None or ALL_ACCOUNTS in key.accounts else key.accounts:
-            auditor.follower.watch(account)
+            auditor.tape_reader.watch(account)
 
     @property
     def log_time_now(self) -> int:
@@ -98,7 +98,7 @@ class _InstanceVisit(ShardVisit):
         super().__init__(desk, caller, client)
         self._auditor = desk.auditor
         self._venue = desk.venue.client
-        self._delivery = desk.auditor.follower.delivery
+        self._delivery = desk.auditor.tape_reader.delivery
         self._local: dict[Place, Subscription] = {}
         self._was_told_stale = False
 

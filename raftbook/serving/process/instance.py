@@ -118,7 +118,7 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
         while not (auditor.has_confirmed or auditing.done()):
             if asyncio.get_running_loop().time() > give_up_at:
                 raise NoQuorumError(
-                    f"no majority has confirmed the books: {auditor.follower.problem or auditor.problem}"
+                    f"no majority has confirmed the books: {auditor.tape_reader.problem or auditor.problem}"
                 )
             await asyncio.sleep(_LOOK_AGAIN_S)
         if not auditing.done():

@@ -256,8 +256,8 @@ class FixClient:
             self._ask(text)
 
     def _wants_burst(self, socket: _Socket) -> bool:
-        has_rooms = self._is_crowded and socket.exchange.sessions.has_rooms
-        return has_rooms and self._answers.total() == len(self._requests) and self._random.random() < 0.1
+        has_pools = self._is_crowded and socket.exchange.sessions.has_pools
+        return has_pools and self._answers.total() == len(self._requests) and self._random.random() < 0.1
 
     def _burst(self, socket: _Socket) -> None:
         """Idle sessions come. The client rests many orders, others take them at once, and it reads late."""

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 ABLE = Follower(answers=True, is_trusted=True, missing_entries=3)
 SILENT = ABLE._replace(answers=False)
-FULL = ABLE._replace(has_room=False)
+FULL = ABLE._replace(has_space=False)
 MORE_HELP = "more of the voters answer and have room on their disks"
 EMPTY = Follower(answers=False, is_trusted=False, missing_entries=12_345)
 NEARLY = EMPTY._replace(missing_entries=5)

@@ -17,11 +17,11 @@ from raftbook.formats.json import decimal_text
 from raftbook.formats.json.market import public_trade_to_json
 from raftbook.records.feed import AccountOrders, Feed, MarketChannel
 from raftbook.serving.desk.feeds import delivery
-from raftbook.serving.desk.feeds.delivery import Block, Group
+from raftbook.serving.desk.feeds.delivery import Bundle, Group
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.state_machine import StateMachine
 from tests.engine.dense_flow import ACCOUNTS, SYMBOLS, DenseFlow
-from tests.support.feed_followers import BookFollower, Level3Follower, OrdersFollower, TradesFollower
+from tests.support.feed_watchers import BookWatcher, Level3Watcher, OrdersWatcher, TradesWatcher
 from tests.support.frames import messages_in
 
 LIVES = 6
@@ -62,9 +62,9 @@ class Node:
 class Subscriber:
     """Takes what a node has for it whenever it is told to `listen`."""
 
-    def __init__(self, channel, follower, encoding: Encoding, interval_s: float, laziness: float) -> None:
+    def __init__(self, channel, watcher, encoding: Encoding, interval_s: float, laziness: float) -> None:
         self.channel = channel
-        self.follower = follower
+        self.watcher = watcher
         self.laziness = laziness
         self._encoding = encoding
         self._interval_s = interval_s
@@ -77,19 +77,19 @@ class Subscriber:
         if self._position is not None and self._position >= head:
             return self._position == head
         step = None if self._position is None else group.step_after(node.feed, self._position)
-        block, reached = step or (Block(b"".join(group.framed([*group.snapshot(node.feed)])), 1), head)
-        messages = list(messages_in(block.frames))
-        assert len(messages) == block.message_count
+        bundle, reached = step or (Bundle(b"".join(group.framed([*group.snapshot(node.feed)])), 1), head)
+        messages = list(messages_in(bundle.frames))
+        assert len(messages) == bundle.message_count
         heard = len(messages)
         if numbers.random() < 0.1:
             heard = numbers.randrange(heard + 1)
         for message in messages[:heard]:
-            self.follower.take(message)
+            self.watcher.take(message)
         if heard == len(messages):
             self._position = reached
             return reached == head or self.listen(node, numbers)
         if heard:
-            self._position = self.follower.sequence
+            self._position = self.watcher.sequence
         return False
 
     @property
@@ -100,33 +100,33 @@ class Subscriber:
 def subscribers(numbers: Random) -> list[Subscriber]:
     found = []
     for symbol in SYMBOLS:
-        for name, follower in (("book", BookFollower), ("l3", Level3Follower), ("trades", TradesFollower)):
+        for name, watcher in (("book", BookWatcher), ("l3", Level3Watcher), ("trades", TradesWatcher)):
             for encoding in Encoding:
                 for interval_s in (0.0, 0.1):
                     laziness = numbers.choice((0.0, 0.5, 0.9))
                     channel = MarketChannel(name, symbol)
-                    found.append(Subscriber(channel, follower(), encoding, interval_s, laziness))
+                    found.append(Subscriber(channel, watcher(), encoding, interval_s, laziness))
     for account in ACCOUNTS:
         laziness = numbers.choice((0.0, 0.5, 0.9))
-        found.append(Subscriber(AccountOrders(account), OrdersFollower(), Encoding.JSON, 0.0, laziness))
+        found.append(Subscriber(AccountOrders(account), OrdersWatcher(), Encoding.JSON, 0.0, laziness))
     return found
 
 
 def check_market(subscriber: Subscriber, exchange: Exchange, trades: dict[str, list[Trade]]) -> None:
-    """The follower has what the exchange has."""
+    """The watcher has what the exchange has."""
     name, symbol = subscriber.channel.key
-    book, follower = exchange.books[symbol], subscriber.follower
+    book, watcher = exchange.books[symbol], subscriber.watcher
     instrument = book.instrument
     if name == "trades":
         expected = [public_trade_to_json(trade, instrument) for trade in trades[symbol]]
-        assert follower.trades == expected[len(expected) - len(follower.trades) :]
-        assert not expected or follower.trades
+        assert watcher.trades == expected[len(expected) - len(watcher.trades) :]
+        assert not expected or watcher.trades
         return
 
     def texts(price: int, quantity: int) -> list[str]:
         return [decimal_text(price, instrument.price_decimals), decimal_text(quantity, instrument.quantity_decimals)]
 
-    assert follower.status == book.status.label
+    assert watcher.status == book.status.label
     if name == "book":
         expected_sides = [[texts(*level) for level in side] for side in exchange.depth(symbol)]
     else:
@@ -138,14 +138,14 @@ def check_market(subscriber: Subscriber, exchange: Exchange, trades: dict[str, l
             ]
             for side in exchange.level3(symbol)
         ]
-    assert list(follower.sides) == expected_sides
+    assert list(watcher.sides) == expected_sides
 
 
 def check_orders(subscriber: Subscriber, exchange: Exchange) -> None:
     """The open orders follow from the first snapshot and the events behind it, or stand in the last snapshot."""
-    follower, account = subscriber.follower, subscriber.channel.account
-    live = {order["order_id"] for order in follower.open_at_first}
-    for event in follower.events_behind_snapshot:
+    watcher, account = subscriber.watcher, subscriber.channel.account
+    live = {order["order_id"] for order in watcher.open_at_first}
+    for event in watcher.events_behind_snapshot:
         assert_names_nobody_else(event, account)
         if event["event"] == "trade":
             continue
@@ -202,9 +202,9 @@ def live(seed: int) -> Counter[str]:
         now += flow.elapsed(now)
         commands = flow.commands(now, exchange.orders(), exchange.statuses)
     for subscriber in everybody:
-        seen["snapshots"] += subscriber.follower.snapshots
+        seen["snapshots"] += subscriber.watcher.snapshots
         seen["begun"] += subscriber.has_begun
-    seen["updates"] = sum(getattr(subscriber.follower, "updates", 0) for subscriber in everybody)
+    seen["updates"] = sum(getattr(subscriber.watcher, "updates", 0) for subscriber in everybody)
     seen["trades"] = sum(map(len, trades.values()))
     return seen
 
@@ -239,8 +239,8 @@ def test_a_position_that_is_held_is_continued_by_any_node_with_the_same_messages
     for channel in channels:
         head = channel.head(at_once.feed)
         assert head > 50
-        from_first = list(messages_in(at_once.group(channel, Encoding.JSON, 0.0).block_after(at_once.feed, 0).frames))
+        from_first = list(messages_in(at_once.group(channel, Encoding.JSON, 0.0).bundle_after(at_once.feed, 0).frames))
         for position in range(head - 1, -1, -1):
             expected = [message for message in from_first if message["sequence"] > position]
-            frames = unheard.group(channel, Encoding.JSON, 0.0).block_after(unheard.feed, position).frames
+            frames = unheard.group(channel, Encoding.JSON, 0.0).bundle_after(unheard.feed, position).frames
             assert list(messages_in(frames)) == expected

@@ -58,7 +58,7 @@ class Instance:
     @property
     def source(self):
         """The URL of the node that sends it the tape."""
-        return self.auditor.follower.url
+        return self.auditor.tape_reader.url
 
 
 class _Replaceable:

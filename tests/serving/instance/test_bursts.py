@@ -24,7 +24,7 @@ async def after_burst(tmp_path, stack, entries):
         await asyncio.sleep(6)
     status = await instance.status()
     assert (status["status"], status["unconfirmed_blocks"]) == ("confirmed", 0)
-    assert encode_books(instance.auditor.follower.feed.exchange) == encode_books(venue.leader.state.exchange)
+    assert encode_books(instance.auditor.tape_reader.feed.exchange) == encode_books(venue.leader.state.exchange)
     return status["unchecked"], [log["event"] for log in logs if log["log_level"] == "warning"]
 
 

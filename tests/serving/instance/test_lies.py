@@ -17,7 +17,7 @@ from raftbook.notary.notes import Signer
 from raftbook.notary.voters import Voters
 from raftbook.serving.instance import auditor
 from raftbook.serving.instance.folder import InstanceFolder
-from raftbook.serving.instance.follower import Fill
+from raftbook.serving.instance.tape_reader import Fill
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.records import Traded, decode_tape, encode_books
 from raftbook.vocabulary.event_bytes import encode_plain
@@ -99,17 +99,17 @@ async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, fo
     status = await assert_sound(instance, venue)
     assert (status["node_url"] != liar, len(status["unchecked"])) == (True, 1)
     assert "a node has sent something false; taking new books" in [log["event"] for log in logs]
-    assert encode_books(instance.auditor.follower.feed.exchange) == encode_books(venue.leader.state.exchange)
+    assert encode_books(instance.auditor.tape_reader.feed.exchange) == encode_books(venue.leader.state.exchange)
 
 
 @pytest.mark.parametrize("trade_id", [7, "9" * 5000, "one"], ids=["unknown", "huge", "no number"])
 async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id):
     instance = await venue.instance()
     liar = instance.source
-    follower = instance.auditor.follower
-    told = {"trade_id": trade_id, "log_index": follower.books.index + 1}
-    assert follower.books.lacks(told)
-    follower.suspects.append(Fill(liar, "alice", told))
+    reader = instance.auditor.tape_reader
+    told = {"trade_id": trade_id, "log_index": reader.books.index + 1}
+    assert reader.books.lacks(told)
+    reader.suspects.append(Fill(liar, "alice", told))
     await venue.trade(1)
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
@@ -172,7 +172,7 @@ async def test_books_that_a_majority_has_signed_earlier_do_not_count(venue):
     answer_for_all(venue, "/v1/checkpoint", lambda text: old if "\nbooks " in text else text)
     instance = await venue.instance(waits=False)
     await assert_stalled(instance)
-    assert instance.auditor.follower.books is None
+    assert instance.auditor.tape_reader.books is None
 
 
 async def test_a_receipt_for_another_trade_is_not_taken(venue):

@@ -196,7 +196,7 @@ async def test_an_instance_does_not_return_to_the_fastest_node_after_its_lie(ven
     fastest = slow_down_others(venue)
     instance = await venue.instance()
     assert instance.source == fastest
-    instance.auditor.follower.leave("a false tape", has_lied=True)
+    instance.auditor.tape_reader.leave("a false tape", has_lied=True)
     await venue.trade(5)
     assert (await assert_sound(instance, venue))["node_url"] != fastest
 

@@ -78,7 +78,7 @@ async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
     venue.enter(contract, *TRADE, "bob sell 1 RAIN @ 4 id=b2", "alice buy 1 RAIN @ 4 id=a2", "status RAIN halted")
     venue.enter("settle RAIN 9")
     await asyncio.sleep(1)
-    books = instance.auditor.follower.books
+    books = instance.auditor.tape_reader.books
     venue.leader.execute(CorrectSettlement("RAIN", Number(0, 0), "it was dry"))
     venue.enter("bob deposits 100 USD ref=c")
     venue.leader.execute(PayDividend("COIN", Number(1, 0), "USD", "bob", "q1"))
@@ -86,7 +86,7 @@ async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
     await asyncio.sleep(8)
     status = await instance.status()
     assert (status["status"], status["unchecked"], status["found_fills"]) == ("confirmed", [], 2)
-    assert instance.auditor.follower.books is books
+    assert instance.auditor.tape_reader.books is books
     assert (
         books.mirror.exchange.books["RAIN"].settlement_price,
         len(venue.leader.state.exchange.adjustments.records),

@@ -58,7 +58,7 @@ def test_a_full_follower_is_sent_no_entries_and_keeps_its_vote(seed):
         assert follower.status.last_index == held
         assert (follower.raft.leader, follower.status.role) == (leader.node_id, "follower")
 
-        # Its vote is needed now, and it has room for that: nobody else can make the other one a leader.
+        # Its vote is needed now, and it has space for that: nobody else can make the other one a leader.
         leader.kill()
         cluster.wait(lambda: other.leads)
         assert follower.is_running
@@ -94,7 +94,7 @@ def test_a_full_follower_that_connects_again_is_sent_next_to_nothing():
 
 
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
-def test_a_full_leader_hands_over_to_one_that_has_room(seed):
+def test_a_full_leader_hands_over_to_one_that_has_space(seed):
     with make_cluster(seed) as cluster:
         leader = cluster.settle()
         full, successor = cluster.others(leader)
@@ -109,7 +109,7 @@ def test_a_full_leader_hands_over_to_one_that_has_room(seed):
         cluster.settle()
 
 
-def test_a_leader_stays_while_nobody_with_room_can_take_over():
+def test_a_leader_stays_while_nobody_with_space_can_take_over():
     """It hands over to nobody that is full too, or the two would take turns for ever."""
     with make_cluster() as cluster:
         leader = cluster.settle()
@@ -125,7 +125,7 @@ def test_a_leader_stays_while_nobody_with_room_can_take_over():
         cluster.settle()
 
 
-def test_a_full_leader_does_not_hand_over_to_another_full_one_for_want_of_a_voter_with_room():
+def test_a_full_leader_does_not_hand_over_to_another_full_one_for_want_of_a_voter_with_space():
     with make_cluster() as cluster:
         leader = cluster.settle()
         full, learner = cluster.others(leader)
@@ -136,14 +136,14 @@ def test_a_full_leader_does_not_hand_over_to_another_full_one_for_want_of_a_vote
         cluster.wait(lambda: learner.node_id in leader.member.heard and hears_that_full(leader, full))
         term = leader.raft.term
         cluster.run_for(5.0)
-        assert not learner.is_voter, "it becomes one by an entry, for which there is no room"
+        assert not learner.is_voter, "it becomes one by an entry, for which there is no space"
         assert (leader.leads, leader.raft.term) == (True, term)
         empty(cluster, full, leader)
         cluster.settle()
 
 
 def test_no_snapshot_is_written_while_the_reserve_is_broken_into():
-    """What is left belongs to the log. When there is room again, the snapshot is made up for."""
+    """What is left belongs to the log. When there is space again, the snapshot is made up for."""
     with make_cluster(member_count=1, snapshot_entries=50) as cluster:
         node = cluster.settle()
         cluster.wait_applied(propose(node, 40))
@@ -159,33 +159,33 @@ def test_no_snapshot_is_written_while_the_reserve_is_broken_into():
 
 
 @pytest.mark.parametrize("leader_is_full", [True, False])
-def test_without_a_majority_that_has_room_nobody_takes_orders_and_nothing_gets_into_the_log(leader_is_full):
+def test_without_a_majority_that_has_space_nobody_takes_orders_and_nothing_gets_into_the_log(leader_is_full):
     with make_cluster() as cluster:
         leader = cluster.settle()
         full = [leader, cluster.others(leader)[0]] if leader_is_full else cluster.others(leader)
-        (with_room,) = cluster.others(*full)
+        (with_space,) = cluster.others(*full)
         fill(cluster, *full)
-        cluster.wait(lambda: with_room.leads and hears_that_full(with_room, *full))
+        cluster.wait(lambda: with_space.leads and hears_that_full(with_space, *full))
         for node in cluster.nodes.values():
             with pytest.raises(StorageFullError):
                 node.enter([])
         # What was on its way to the leader waits there.
-        _, sequence = with_room.submit([RAW_COMMAND])
-        last_index = with_room.status.last_index
+        _, sequence = with_space.submit([RAW_COMMAND])
+        last_index = with_space.status.last_index
         cluster.run_for(3.0)
-        assert with_room.status.last_index == last_index
-        assert sequence not in with_room.state.exchange.watermarks.values()
+        assert with_space.status.last_index == last_index
+        assert sequence not in with_space.state.exchange.watermarks.values()
         assert all(node.is_running for node in cluster.nodes.values())
 
         empty(cluster, full[0])
-        cluster.wait(lambda: with_room.state.exchange.watermarks.get(with_room.member.origin) == sequence)
+        cluster.wait(lambda: with_space.state.exchange.watermarks.get(with_space.member.origin) == sequence)
         empty(cluster, *full)
         cluster.settle()
 
 
 @pytest.mark.parametrize("comes_too_late", [False, True])
-def test_a_snapshot_that_finds_no_room_is_sent_again_when_there_is_some(comes_too_late):
-    """Either there is too little room for it from the beginning, or the disk fills up while it comes."""
+def test_a_snapshot_that_finds_no_space_is_sent_again_when_there_is_some(comes_too_late):
+    """Either there is too little space for it from the beginning, or the disk fills up while it comes."""
     with acme_cluster(storage_margin_bytes=300) as cluster:
         leader = cluster.settle()
         follower = cluster.others(leader)[0]
@@ -216,17 +216,17 @@ def test_a_snapshot_that_finds_no_room_is_sent_again_when_there_is_some(comes_to
         cluster.run_for(3.0)
         assert len(recorder.of(SnapshotChunk)) == sent, "the leader does not try in vain all the time"
         assert follower.is_running
-        assert follower.raft.as_follower.lacks_room_bytes == snapshot_bytes
+        assert follower.raft.as_follower.lacks_space_bytes == snapshot_bytes
 
         follower.disk.on_operation = None
         empty(cluster, follower)
         cluster.settle()
-        assert follower.raft.as_follower.lacks_room_bytes == 0
+        assert follower.raft.as_follower.lacks_space_bytes == 0
         assert follower.restored_at != []
 
 
-def test_who_had_no_room_for_a_snapshot_takes_the_entries_of_another_leader():
-    """It needs room for entries then, and no more for that snapshot."""
+def test_who_had_no_space_for_a_snapshot_takes_the_entries_of_another_leader():
+    """It needs space for entries then, and no more for that snapshot."""
     margin_bytes = 4_000
     with make_cluster(storage_margin_bytes=margin_bytes, retain_entries=0) as cluster:
         leader = cluster.settle()
@@ -242,13 +242,13 @@ def test_who_had_no_room_for_a_snapshot_takes_the_entries_of_another_leader():
 
         follower.disk.on_operation = interfere
         follower.start()
-        cluster.wait(lambda: follower.raft.as_follower.lacks_room_bytes > 50)
+        cluster.wait(lambda: follower.raft.as_follower.lacks_space_bytes > 50)
         follower.disk.on_operation = None
         cluster.wait(lambda: hears_that_full(other, follower))
         assert other.journal.base_index == 0
         leader.hand_over()
         cluster.wait(lambda: other.leads)
-        cluster.wait(lambda: follower.raft.as_follower.lacks_room_bytes == 0)
+        cluster.wait(lambda: follower.raft.as_follower.lacks_space_bytes == 0)
         file_bytes = follower.disk.used_bytes() - follower.disk.reserve_bytes()
         follower.disk.capacity_bytes = file_bytes + 2 * margin_bytes + margin_bytes // 8 + 1_000
         cluster.wait(lambda: not follower.member.storage_full)
@@ -257,7 +257,7 @@ def test_who_had_no_room_for_a_snapshot_takes_the_entries_of_another_leader():
         assert follower.restored_at == []
 
 
-def test_a_node_that_cannot_even_vote_halts_and_comes_back_when_there_is_room():
+def test_a_node_that_cannot_even_vote_halts_and_comes_back_when_there_is_space():
     """Its reserve was used up: the last resort. What it has written can be read all the same."""
     with make_cluster() as cluster:
         leader = cluster.settle()

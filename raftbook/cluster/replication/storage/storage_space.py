@@ -1,11 +1,11 @@
-"""How much room a node has on its disk, and how it keeps its reserve. member/room.py says what follows from it.
+"""How much space a node has on its disk, and how it keeps its reserve. member/free_space.py says what follows from it.
 
 Two sizes, both from `storage_reserve_bytes` of the configuration:
 
 - the *margin*: with less than this free on its file system a node is full. It refuses submissions (`storage_full`), its
   leader sends it no more entries, and as a leader it hands over. Reads go on, and it keeps its vote.
 - the *reserve file*, as large as the margin but 64 MiB at the most (disk.py): what the node goes on writing all the
-  same (terms, votes, what was on its way) takes its room from there when the file system has none left at all.
+  same (terms, votes, what was on its way) takes its space from there when the file system has none left at all.
 
 The margin keeps the file system from filling up by the node's own doing; the reserve is for what others fill. Once it
 was broken into, a node is full until it has been taken back, whatever the file system says is free: that may be a quota

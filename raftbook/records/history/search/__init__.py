@@ -3,7 +3,7 @@
 The index (sections.py) names the blocks that have answers, so a search reads hardly any others. It yields now and then,
 so that other searches have their turn.
 
-    blocks.py     which blocks a search reads
+    scan.py       which history blocks a search reads
     filters.py    which of their items a question wants
     orders.py     the past of given orders
     pages.py      pages of items and of ledger lines

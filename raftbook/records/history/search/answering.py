@@ -21,11 +21,11 @@ from raftbook.records.history.questions import (
     FindWindows,
     Question,
 )
-from raftbook.records.history.search.blocks import Steps
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
 from raftbook.records.history.search.orders import find_acceptances, find_changes, find_ends, find_last_trades
 from raftbook.records.history.search.pages import find_balances, find_fees, find_ledger, find_page
+from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.search.stretches import find_stretch
 from raftbook.records.history.store import Reader
 

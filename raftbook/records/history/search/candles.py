@@ -37,9 +37,9 @@ from raftbook.records.history.questions import (
     FindWindows,
     Windows,
 )
-from raftbook.records.history.search.blocks import Steps, pieces_for
 from raftbook.records.history.search.filters import trades_in
 from raftbook.records.history.search.pages import find_page
+from raftbook.records.history.search.scan import Steps, pieces_for
 from raftbook.records.history.store import CANDLES_BETWEEN, Reader, candle_from, read_block, read_fresh
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind

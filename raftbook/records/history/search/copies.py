@@ -13,7 +13,7 @@ from isal.isal_zlib import crc32
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, place_of
 from raftbook.records.history.questions import Checksum, Find, FindChecksum, FindItems, Items
-from raftbook.records.history.search.blocks import Steps, block_range
+from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.store import Reader, compress, decompress, inflate, read_fresh
 from raftbook.vocabulary.event_bytes import split_events
 from raftbook.vocabulary.types import MAX_INTEGER

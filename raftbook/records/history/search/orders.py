@@ -21,9 +21,9 @@ from raftbook.records.history.questions import (
     FoundItem,
     Page,
 )
-from raftbook.records.history.search.blocks import Steps, block_of_order, needles_of, pieces_of_order
 from raftbook.records.history.search.filters import ends_in, fills_in
-from raftbook.records.history.sections import Blocks, blocks_of_order
+from raftbook.records.history.search.scan import Steps, block_of_order, needles_of, pieces_of_order
+from raftbook.records.history.sections import HistoryBlocks, blocks_of_order
 from raftbook.records.history.store import Reader, read_block, read_fresh
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import MAX_INTEGER
@@ -116,12 +116,12 @@ def find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
         if order_id not in ends:
             # An order ends in the last of its blocks.
             accepted_in = block_of_order(connection, order_id)
-            within = Blocks(accepted_in, MAX_INTEGER, newest_first=True)
+            within = HistoryBlocks(accepted_in, MAX_INTEGER, newest_first=True)
             for number in islice(blocks_of_order(connection, reader.newest, order_id, accepted_in, within), 1):
                 look_at(read_block(connection, number, parts))
             yield
     if reader.has_large_blocks and (rest := wanted - ends.keys()):
-        within = Blocks(block_of_order(connection, min(rest)), MAX_INTEGER)
+        within = HistoryBlocks(block_of_order(connection, min(rest)), MAX_INTEGER)
         for number in large_blocks_with(connection, of_account.accounts, within):
             look_at(read_block(connection, number, parts))
             if len(ends) == len(wanted):

@@ -17,9 +17,9 @@ from raftbook.records.history.questions import (
     Lines,
     Page,
 )
-from raftbook.records.history.search.blocks import Steps, block_range, pieces_for
 from raftbook.records.history.search.filters import FILTERS, PlacedItem, is_order_over
 from raftbook.records.history.search.orders import with_acceptances
+from raftbook.records.history.search.scan import Steps, block_range, pieces_for
 from raftbook.records.history.store import Reader
 
 _PlacedT = TypeVar("_PlacedT", bound=PlacedItem | Line)

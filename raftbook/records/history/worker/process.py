@@ -35,7 +35,7 @@ from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
 from raftbook.records.history.questions import Items
 from raftbook.records.history.search.answering import answer
-from raftbook.records.history.search.blocks import Steps
+from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
 from raftbook.records.history.worker.confirmation import Doubt
 from raftbook.records.history.worker.limits import Limits

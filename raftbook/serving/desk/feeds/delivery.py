@@ -1,7 +1,7 @@
 """Sends the feeds to their subscribers. Each message is encoded once for all of them.
 
 Subscribers of the same channel, encoding and interval are a group. Nearly always, all members of a group have the same
-position. So one block of frames is encoded for them, and each subscriber costs one write.
+position. So one bundle of frames is encoded for them, and each subscriber costs one write.
 
 A delivery follows each turn of the node's loop in which entries were applied. After it, the node has REST times as long
 for its other work before the next one. A snapshot follows the rule for large reads (slices.py), and is written once for
@@ -108,7 +108,7 @@ class FeedFigures:
     bytes_sent: int = 0
 
 
-class Block(NamedTuple):
+class Bundle(NamedTuple):
     """Frames of consecutive messages."""
 
     frames: bytes
@@ -158,7 +158,7 @@ class Group:
         self._deferring: DeferringChannel | None = channel if isinstance(channel, DeferringChannel) else None
         self._of_entries: EntryChannel | None = channel if isinstance(channel, EntryChannel) else None
         self._step_events = MERGED_STEP_EVENTS if interval_s and self._of_symbol is not None else STEP_EVENTS
-        self._latest: tuple[int, int, Block] | None = None
+        self._latest: tuple[int, int, Bundle] | None = None
 
     @property
     def lacking_snapshot(self) -> list[Subscription]:
@@ -184,7 +184,7 @@ class Group:
             return self.channel.head(feed) - position
         return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
 
-    def next_step(self, feed: Feed, position: int, untold: object) -> tuple[Block, int, object] | None:
+    def next_step(self, feed: Feed, position: int, untold: object) -> tuple[Bundle, int, object] | None:
         """As `step_after`, for a subscriber that may be owed something. Also returns what it is owed afterwards."""
         channel = self._deferring
         if channel is not None and (untold is not None or self.events_after(feed, position) > self._step_events):
@@ -195,23 +195,23 @@ class Group:
         step = self.step_after(feed, position)
         return None if step is None else (*step, None)
 
-    def step_after(self, feed: Feed, position: int) -> tuple[Block, int] | None:
-        """As `block_after`, for the events of one step. Also returns the position after them."""
+    def step_after(self, feed: Feed, position: int) -> tuple[Bundle, int] | None:
+        """As `bundle_after`, for the events of one step. Also returns the position after them."""
         if isinstance(self.channel, TapeChannel):
             told = self.channel.step_after(feed, position, STEP_TAPE_BYTES)
             return None if told is None else (self._encoded([told[0]]), told[1])
         is_far = self.events_after(feed, position) > self._step_events
         if is_far and (step := self._first_updates(feed, position) or self._first_entries(feed, position)):
             return step
-        block = self.block_after(feed, position)
-        return None if block is None else (block, self.channel.head(feed))
+        bundle = self.bundle_after(feed, position)
+        return None if bundle is None else (bundle, self.channel.head(feed))
 
     def _updates_of_step(self, feed: Feed, symbol: str, position: int) -> list[FeedUpdate]:
         """Empty if the feed no longer has them."""
         updates = feed.updates_after(symbol, position) or []
         return updates[: bisect_left(updates, position + self._step_events, key=_last_sequence) + 1]
 
-    def _first_updates(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+    def _first_updates(self, feed: Feed, position: int) -> tuple[Bundle, int] | None:
         channel = self._of_symbol
         if channel is None or not (updates := self._updates_of_step(feed, channel.symbol, position)):
             return None
@@ -219,7 +219,7 @@ class Group:
             return self._of_updates(channel, feed, updates, position), _last_sequence(updates[-1])
         return self._encoded(channel.messages_of_updates(feed, position, updates)), _last_sequence(updates[-1])
 
-    def _first_entries(self, feed: Feed, position: int) -> tuple[Block, int] | None:
+    def _first_entries(self, feed: Feed, position: int) -> tuple[Bundle, int] | None:
         if self._of_entries is None or not (entries := feed.entries_after(position)):
             return None
         sizes = accumulate(entry.size for entry in entries)
@@ -234,21 +234,21 @@ class Group:
         ):
             self._made_up_to = head
 
-    def block_after(self, feed: Feed, position: int) -> Block | None:
+    def bundle_after(self, feed: Feed, position: int) -> Bundle | None:
         """All updates after `position`, or None if the feed no longer has them and a snapshot is needed.
 
-        The latest block is kept: when a node dies, its subscribers resume at another one from the same position. Only
+        The latest bundle is kept: when a node dies, its subscribers resume at another one from the same position. Only
         one is kept, so that a client that resumes from many positions cannot fill the memory.
         """
         head = self.channel.head(feed)
         if self._latest is None or self._latest[:2] != (head, position):
-            block = self._updates_after(feed, position)
-            if block is None:
+            bundle = self._updates_after(feed, position)
+            if bundle is None:
                 return None
-            self._latest = (head, position, block)
+            self._latest = (head, position, bundle)
         return self._latest[2]
 
-    def _updates_after(self, feed: Feed, position: int) -> Block | None:
+    def _updates_after(self, feed: Feed, position: int) -> Bundle | None:
         channel = self.channel
         if not isinstance(channel, MarketChannel):
             messages = channel.messages_after(feed, position)
@@ -256,37 +256,37 @@ class Group:
         updates = feed.updates_after(channel.symbol, position)
         return None if updates is None else self._of_updates(channel, feed, updates, position)
 
-    def _of_updates(self, channel: MarketChannel, feed: Feed, updates: list[FeedUpdate], position: int) -> Block:
+    def _of_updates(self, channel: MarketChannel, feed: Feed, updates: list[FeedUpdate], position: int) -> Bundle:
         instrument = channel.instrument(feed)
         if self.interval_s:
             return self._encoded(channel.merged_messages(updates, position, instrument))
-        blocks = []
+        bundles = []
         if updates[0].update.first_sequence <= position:
-            blocks.append(self._encoded(channel.messages_after(updates[0], position, instrument)))
+            bundles.append(self._encoded(channel.messages_after(updates[0], position, instrument)))
             updates = updates[1:]
         name = (channel.key[0], self.encoding)
         for held in updates:
             # One entry's update is encoded once, for as long as the feed remembers it.
             if name not in held.encoded:
                 held.encoded[name] = self._encoded(channel.messages_of(held, instrument))
-            block = held.encoded[name]
-            assert isinstance(block, Block)
-            blocks.append(block)
-        if len(blocks) == 1:
-            return blocks[0]
-        return Block(b"".join(block.frames for block in blocks), sum(block.message_count for block in blocks))
+            bundle = held.encoded[name]
+            assert isinstance(bundle, Bundle)
+            bundles.append(bundle)
+        if len(bundles) == 1:
+            return bundles[0]
+        return Bundle(b"".join(bundle.frames for bundle in bundles), sum(bundle.message_count for bundle in bundles))
 
-    def _encoded(self, messages: Iterable[object]) -> Block:
+    def _encoded(self, messages: Iterable[object]) -> Bundle:
         frames = [message if isinstance(message, bytes) else self.encoding.frame(message) for message in messages]
-        return Block(b"".join(frames), len(frames))
+        return Bundle(b"".join(frames), len(frames))
 
     def stop_writing(self) -> None:
         if self.writing is not None:
             self.writing.cancel()
             self.writing = None
 
-    def forget_blocks(self) -> None:
-        """Frees the blocks that all members have."""
+    def forget_bundles(self) -> None:
+        """Frees the bundles that all members have."""
         self._latest = self.latest_snapshot = None
 
 
@@ -381,10 +381,10 @@ class Delivery:
                 subscription.waiting = None
                 self._join(subscription)
                 return True
-            block, subscription.position, subscription.untold = step
-            self.figures.messages_sent += block.message_count
-            self.figures.bytes_sent += len(block.frames)
-            subscription.outlet.write_long([block.frames])
+            bundle, subscription.position, subscription.untold = step
+            self.figures.messages_sent += bundle.message_count
+            self.figures.bytes_sent += len(bundle.frames)
+            subscription.outlet.write_long([bundle.frames])
             if subscription.position < head:
                 return False
         subscription.waiting = None
@@ -449,7 +449,7 @@ class Delivery:
         """Sends every subscriber a snapshot. Call this if what they have got may be false."""
         for group in self._groups.values():
             group.head = -1
-            group.forget_blocks()
+            group.forget_bundles()
             group.stop_writing()
             for subscription in [*group.members, *group.joining]:
                 self._join(subscription)
@@ -537,7 +537,7 @@ class Delivery:
 
     def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
         head, figures = group.head, self.figures
-        step: tuple[Block, int, object] | None = None
+        step: tuple[Bundle, int, object] | None = None
         after: int | None = None
         untold: object = None
         for subscription in list(group.members):
@@ -550,16 +550,16 @@ class Delivery:
             if step is None:
                 self._join(subscription)
                 continue
-            block, subscription.position, subscription.untold = step
+            bundle, subscription.position, subscription.untold = step
             if subscription.position < head:
                 group.head, group.due_at = min(group.head, subscription.position), 0.0
                 self._has_news = self._is_behind = True
-            if block.message_count:
-                figures.messages_sent += block.message_count
-                figures.bytes_sent += len(block.frames)
-                if subscription.outlet.queue(block.frames):
+            if bundle.message_count:
+                figures.messages_sent += bundle.message_count
+                figures.bytes_sent += len(bundle.frames)
+                if subscription.outlet.queue(bundle.frames):
                     touched.append(subscription.outlet)
-        group.forget_blocks()
+        group.forget_bundles()
 
 
 async def _has_read(outlet: Outlet) -> None:

@@ -17,8 +17,8 @@ from raftbook.errors import ProblemError
 from raftbook.formats.json import Json
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import SubscriptionOptions
-from raftbook.serving.desk.entry import awaited
 from raftbook.serving.desk.feeds.outlet import FELL_BEHIND
+from raftbook.serving.desk.reception import awaited
 from raftbook.serving.desk.request import Request
 from raftbook.serving.doors.binance.account_events import AccountEvents
 from raftbook.serving.doors.binance.common.backend import Backend

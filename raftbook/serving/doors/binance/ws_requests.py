@@ -20,8 +20,8 @@ from raftbook.errors import BusyError
 from raftbook.formats.json import Json, dumps
 from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
-from raftbook.serving.desk.entry import wake
 from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.reception import wake
 from raftbook.serving.desk.request import Request
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.calls import FLAG, TIMEOUT_S, Signer

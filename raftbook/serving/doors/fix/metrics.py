@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from raftbook.queries.sessions import fullness_of_rooms, session_counts
+from raftbook.queries.sessions import fullness_of_pools, session_counts
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.fix.protocol.logon import Purpose
 
@@ -32,5 +32,5 @@ def fix_metrics(figures: FixFigures, reads: Reads) -> Iterator[Metric]:
     yield connections
     words = "FIX Logons that this node has refused. Its log has the reasons."
     yield CounterMetricFamily("raftbook_fix_refused_logons", words, value=figures.refused_logons)
-    words = "How full the room is for FIX reports that are not sent yet. It is 1 while a session has lost some."
-    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=fullness_of_rooms(reads.state))
+    words = "How full the pool is for FIX reports that are not sent yet. It is 1 while a session has lost some."
+    yield GaugeMetricFamily("raftbook_fix_waiting_reports_ratio", words, value=fullness_of_pools(reads.state))

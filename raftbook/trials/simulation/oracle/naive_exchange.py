@@ -178,20 +178,20 @@ class NaiveExchange(FundedRecords):
     def _catch_up(self) -> None:
         """The stops of instruments that are behind go on (A3)."""
         for book in self.books.values():
-            if book.is_behind and self.room > 0:
+            if book.is_behind and self.budget > 0:
                 book.is_behind = False
                 run_queue(self, book)
 
     def _end_left_over(self) -> None:
         """The orders that cancels have left over end (A2)."""
         for order in self.live():
-            if order.ends_with is not None and self.room > 0:
+            if order.ends_with is not None and self.budget > 0:
                 self.cancel(order, order.ends_with)
 
     def _expire(self, until: int) -> None:
         self.expired_until = until
         for order in sorted(self.live(), key=lambda order: (order.expire_time or 0, order.order_id)):
-            if order.expire_time is not None and order.expire_time <= until and self.room > 0:
+            if order.expire_time is not None and order.expire_time <= until and self.budget > 0:
                 self.cancel(order, Reason.EXPIRED, status=OrderStatus.EXPIRED)
         for account in sorted(self.accounts.values(), key=lambda account: (account.cancel_at or 0, account.account)):
             if account.cancel_at is not None and account.cancel_at <= until:

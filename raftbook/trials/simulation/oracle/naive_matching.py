@@ -282,13 +282,13 @@ def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
         book.filled_entries = []
         return
     queue: list[NaiveOrder] = []
-    places, room_before = records.limits.command_events, records.room
+    places, budget_before = records.limits.command_events, records.budget
     while True:
         entries = [entry for entry in book.filled_entries if records.others(entry)]
         queue, book.filled_entries = queue + entries[:places], entries[places:]
         stops, places = _triggered(records, book, max(0, places - len(entries)))
         queue += stops
-        if not queue or room_before - records.room >= records.limits.command_events:
+        if not queue or budget_before - records.budget >= records.limits.command_events:
             break
         _take_turn(records, queue.pop(0))
     book.filled_entries[:0] = [order for order in queue if order.status is OrderStatus.FILLED]

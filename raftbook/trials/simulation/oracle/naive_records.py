@@ -101,7 +101,7 @@ class NaiveOrder:
     (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
     `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
     holds when it arrives. `shown` is what the tape has told of it. `ends_with` is the reason of a mass cancel that had
-    no room for it.
+    no budget left for it.
     """
 
     order_id: int
@@ -347,7 +347,7 @@ class NaiveRecords(ABC):
         return self.work_limits if self.feature_level == 5 else NO_WORK_LIMITS
 
     @property
-    def room(self) -> int:
+    def budget(self) -> int:
         """For events of the command under way, or of the start of the entry."""
         return self.limits.command_events - len(self.events)
 
@@ -425,10 +425,10 @@ class NaiveRecords(ABC):
         return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
 
     def cancel_many(self, orders: list[NaiveOrder], reason: Reason) -> int:
-        """Those for which there is no room end later. Returns how many have ended, or will."""
+        """Those that exceed the budget end later. Returns how many have ended, or will."""
         before = sum(order.ends_with is None for order in self.live())
         for order in [order for order in orders if order.ends_with is None]:
-            if self.room > 0:
+            if self.budget > 0:
                 self.cancel(order, reason)
             else:
                 order.ends_with = reason

@@ -246,7 +246,7 @@ class SimulatedWriters:
         self.kick()
 
     def measure(self) -> None:
-        """How much room there is."""
+        """How much space there is."""
         figures = keep_reserve(self._folder.disk, self._settings.storage_margin_bytes)
         if self._member.measured(figures):
             self._node.note(f"has {'no room' if self._member.storage_full else 'room'}: {figures}")
@@ -278,7 +278,7 @@ class SimulatedWriters:
         self._node.later(self._random.uniform(0.01, 0.2), lambda: self._write_snapshot(*point, body))
 
     def _write_snapshot(self, index: int, term: int, body: bytes) -> None:
-        if not self._member.has_room_for_snapshots:
+        if not self._member.has_space_for_snapshots:
             self._snapshot_under_way = None
             return
         try:
@@ -320,7 +320,7 @@ class SimulatedWriters:
                 raise
             self._node.note(f"could not install a snapshot: {error.code}")
             self._member.raft.as_follower.installation_failed(
-                installation, lacks_room=isinstance(error, StorageFullError)
+                installation, lacks_space=isinstance(error, StorageFullError)
             )
         else:
             self._member.raft.as_follower.install(installation)

@@ -1,10 +1,10 @@
-"""When a node has room, when it has none, and how it comes by its reserve again."""
+"""When a node has space, when it has none, and how it comes by its reserve again."""
 
 from __future__ import annotations
 
 import pytest
 
-from raftbook.cluster.member.room import Room
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.replication.storage.disk import RESERVE_STEP_BYTES
 from raftbook.cluster.replication.storage.storage_space import (
     DEFAULT_MARGIN_BYTES,
@@ -20,10 +20,10 @@ MIB = 1 << 20
 MARGIN = 16 * MIB
 
 
-def test_a_node_is_full_below_its_margin_and_has_room_again_an_eighth_above_it():
-    space = Room("n1", MARGIN)
-    assert space.has_room
-    for free_bytes, changes, has_room in [
+def test_a_node_is_full_below_its_margin_and_has_space_again_an_eighth_above_it():
+    space = FreeSpace("n1", MARGIN)
+    assert space.has_space
+    for free_bytes, changes, has_space in [
         (100 * MIB, False, True),
         (MARGIN, False, True),
         (MARGIN - 1, True, False),
@@ -34,17 +34,17 @@ def test_a_node_is_full_below_its_margin_and_has_room_again_an_eighth_above_it()
         (0, True, False),
     ]:
         assert space.measured(StorageFigures(free_bytes, MARGIN)) is changes
-        assert space.has_room is has_room
+        assert space.has_space is has_space
 
 
 def test_a_node_whose_reserve_was_broken_into_is_full_however_much_is_free():
-    space = Room("n1", MARGIN)
+    space = FreeSpace("n1", MARGIN)
     assert space.has_whole_reserve
     assert space.measured(StorageFigures(1000 * MIB, MARGIN - 1))
-    assert not space.has_room
+    assert not space.has_space
     assert not space.has_whole_reserve
     assert space.measured(StorageFigures(1000 * MIB, MARGIN))
-    assert space.has_room
+    assert space.has_space
 
 
 def test_the_reserve_file_is_as_large_as_the_margin_up_to_a_bound():
@@ -93,7 +93,7 @@ class TestDiskWatch:
         assert written(watch, 1024) is None
 
 
-def test_the_reserve_is_taken_at_once_where_there_is_room():
+def test_the_reserve_is_taken_at_once_where_there_is_space():
     disk = SimulatedDisk()
     disk.capacity_bytes = 100 * MIB
     assert keep_reserve(disk, MARGIN) == StorageFigures(84 * MIB, 16 * MIB)
@@ -111,7 +111,7 @@ def test_the_reserve_is_taken_at_once_where_there_is_room():
         (32 * MIB, 16 * MIB),
     ],
 )
-def test_of_little_room_the_reserve_takes_half_in_steps(free_bytes, taken_bytes):
+def test_of_little_space_the_reserve_takes_half_in_steps(free_bytes, taken_bytes):
     disk = SimulatedDisk()
     disk.capacity_bytes = free_bytes
     assert keep_reserve(disk, MARGIN) == StorageFigures(free_bytes - taken_bytes, taken_bytes)
@@ -124,9 +124,9 @@ def test_what_is_left_of_a_small_lack_is_taken_whatever_the_step():
 
 
 def test_a_node_does_not_change_its_mind_by_taking_its_reserve_back():
-    """Room comes byte by byte: full, full, full, then room, and nothing after that."""
+    """Space comes byte by byte: full, full, full, then space, and nothing after that."""
     disk = SimulatedDisk()
-    space = Room("n1", MARGIN)
+    space = FreeSpace("n1", MARGIN)
     space.measured(keep_reserve(disk, MARGIN))
     disk.capacity_bytes = 0
     disk.reserve(0)
@@ -135,5 +135,5 @@ def test_a_node_does_not_change_its_mind_by_taking_its_reserve_back():
     for capacity_bytes in range(0, 64 * MIB, MIB // 4):
         disk.capacity_bytes = capacity_bytes
         if space.measured(keep_reserve(disk, MARGIN)):
-            changes.append((capacity_bytes, space.has_room))
+            changes.append((capacity_bytes, space.has_space))
     assert changes == [(2 * MARGIN + MARGIN // 8, True)]

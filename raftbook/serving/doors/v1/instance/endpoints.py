@@ -153,16 +153,16 @@ class InstanceHandlers(ForwardingHandlers):
     # What is local.
 
     async def _book(self, _: Request, query: Query) -> Copy:
-        follower, at_least, wait_s = self._auditor.follower, query["at_least"], query["wait_s"]
+        reader, at_least, wait_s = self._auditor.tape_reader, query["at_least"], query["wait_s"]
         if at_least is not None and "consistency" in query:
             malformed("at_least", "cannot be combined with consistency; leave one of them out")
         if query["consistency"] == "linearizable":
             asked = {"consistency": "linearizable", "wait_s": str(wait_s)}
             at_least = (await self._venue.read("/v1/cluster", asked, wait_s=wait_s)).log_index
-        if not await follower.reach(lambda: follower.feed.index >= (at_least or 0), wait_s):
+        if not await reader.reach(lambda: reader.feed.index >= (at_least or 0), wait_s):
             raise NotReadyError(f"the books of this instance have not reached log index {at_least}; try again")
-        check_symbol(query["symbol"], follower.feed)
-        return read_book(lambda: follower.feed, query)
+        check_symbol(query["symbol"], reader.feed)
+        return read_book(lambda: reader.feed, query)
 
     async def _alive(self, _: Request, __: Query) -> HttpAnswer:
         return HttpAnswer({"status": "alive"}, None)
@@ -175,7 +175,7 @@ class InstanceHandlers(ForwardingHandlers):
     @Endpoint("GET", "/v1/instance", (dict,), _TAG)
     async def status(self, _: Request, __: Query) -> HttpAnswer:
         """What the voters have confirmed, and the periods that the instance has not checked."""
-        return HttpAnswer(self._auditor.status(), self._auditor.follower.feed.index)
+        return HttpAnswer(self._auditor.status(), self._auditor.tape_reader.feed.index)
 
     @Endpoint("POST", "/v1/instance/compare", (dict,), _TAG, query=(_CHECKPOINT,))
     async def compare(self, _: Request, query: Query) -> HttpAnswer:

@@ -36,7 +36,7 @@ _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 
 @final
-class BinaryEntry:
+class BinaryOrderEntry:
     """It keeps no reference to the Visit, which refers to the door."""
 
     def __init__(self, outlet: Outlet, decimals: Callable[[], Decimals]) -> None:

@@ -23,7 +23,7 @@ from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.session import Session
 from raftbook.serving.doors.v1.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.doors.v1.stream.answers import write_answers
-from raftbook.serving.doors.v1.stream.binary import BinaryEntry
+from raftbook.serving.doors.v1.stream.binary import BinaryOrderEntry
 from raftbook.serving.doors.v1.stream.requests import (
     NO_REQUEST_ID,
     Frame,
@@ -72,7 +72,7 @@ class _Session(Session):
 
     def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
         super().__init__(stream.desk, socket)
-        self._binary = BinaryEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
+        self._binary = BinaryOrderEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
         self._stream = stream
         self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
         self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
@@ -103,7 +103,7 @@ class _Session(Session):
             if taken == len(messages) or not self._socket.is_listening:
                 return taken
 
-    def _take_binary(self, binary: BinaryEntry, messages: Sequence[bytes]) -> int:
+    def _take_binary(self, binary: BinaryOrderEntry, messages: Sequence[bytes]) -> int:
         for taken, message in enumerate(messages, 1):
             if binary.take(message, self._visit):
                 self._malformed_in_a_row = 0

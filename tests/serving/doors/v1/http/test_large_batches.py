@@ -10,7 +10,7 @@ import pytest
 from raftbook.cluster.batch_queue import TURN
 from raftbook.errors import BusyError, MajorityNeededError
 from raftbook.formats.json import command_from_fields
-from raftbook.serving.desk.entry import PART
+from raftbook.serving.desk.reception import PART
 from raftbook.serving.process.node_app import NodeApp
 from tests.support.keyed_venue import ALICE, assert_refused, config_with_keys, stream_of, venue_of
 from tests.support.memory_node import MemoryNode, make_config

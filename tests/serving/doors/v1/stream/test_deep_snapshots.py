@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.serving.desk.feeds import delivery as stream_delivery
 from raftbook.serving.server.formats import slices
-from tests.support.feed_followers import Level3Follower
+from tests.support.feed_watchers import Level3Watcher
 from tests.support.large_reads import read_by_children
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_stream
@@ -33,16 +33,16 @@ async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_w
     await client.say("subscribe", **DEEP_BOOK, encoding=encoding)
     for number in range(3):
         await client.say("new", **order(f"n{number}", price="95.00"), request_id=number)
-    follower, answered_before = Level3Follower(), 0
-    while follower.sequence is None or follower.sequence < deep_market.service.feed.sequence("ACME"):
+    watcher, answered_before = Level3Watcher(), 0
+    while watcher.sequence is None or watcher.sequence < deep_market.service.feed.sequence("ACME"):
         message = await client.hear()
         if "channel" in message:
-            follower.take(message)
+            watcher.take(message)
         else:
-            answered_before += follower.sequence is None
+            answered_before += watcher.sequence is None
     assert answered_before > 0
     book = (await deep_market.http.get("/v1/book/ACME?level=3")).json()
-    assert follower.sides == (book["bids"], book["asks"])
+    assert watcher.sides == (book["bids"], book["asks"])
     assert len(book["bids"]) == ORDER_COUNT + 3
 
 

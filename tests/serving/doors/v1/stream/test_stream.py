@@ -7,7 +7,7 @@ import pytest
 from raftbook.formats.json import command_from_fields
 from raftbook.serving.desk.feeds import delivery
 from raftbook.serving.server.formats import slices
-from tests.support.feed_followers import BookFollower
+from tests.support.feed_watchers import BookWatcher
 from tests.support.memory_node import FOUNDED_AT
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.stream_client import open_stream
@@ -116,14 +116,14 @@ async def test_an_auction_is_told_with_its_indication(market, client):
 
 
 async def test_updates_of_an_interval_are_one(market, client):
-    follower = BookFollower()
-    follower.take(await client.ask("subscribe", **SUBSCRIPTION, interval_ms=200))
+    watcher = BookWatcher()
+    watcher.take(await client.ask("subscribe", **SUBSCRIPTION, interval_ms=200))
     for number in range(6):
         await market.enter(order(f"b{number}", price=f"{90 + number}.00"))
-    while follower.sequence < 7:
-        follower.take(await client.hear())
-    assert follower.updates < 6
-    assert len(follower.sides[0]) == 6
+    while watcher.sequence < 7:
+        watcher.take(await client.hear())
+    assert watcher.updates < 6
+    assert len(watcher.sides[0]) == 6
 
 
 async def test_updates_are_made_while_their_interval_lasts_so_that_its_end_does_not_hold_the_node(market, client):

@@ -14,7 +14,7 @@ from websockets.server import ServerProtocol
 from raftbook.serving.desk.feeds import delivery
 from raftbook.serving.server import websocket_protocol
 from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
-from tests.support.feed_followers import BookFollower
+from tests.support.feed_watchers import BookWatcher
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_deaf_stream, open_stream
 from tests.support.stream_market import open_stream_market
@@ -29,20 +29,20 @@ async def test_a_subscriber_that_does_not_read_is_closed_and_the_others_do_not_n
         open_stream(market.url) as good,
         open_deaf_stream(market.url) as deaf,
     ):
-        follower = BookFollower()
-        follower.take(await good.ask("subscribe", **SUBSCRIPTION))
+        watcher = BookWatcher()
+        watcher.take(await good.ask("subscribe", **SUBSCRIPTION))
         for channel in ("l3", "trades", "book"):
             await deaf.say("subscribe", channel=channel, symbol="ACME")
         numbers = itertools.count()
         while not market.figures.dropped:
             await market.enter(*(order(f"b{next(numbers)}", price="1.00") for _ in range(200)))
-            while follower.sequence < market.service.feed.sequence("ACME"):
-                follower.take(await good.hear())
+            while watcher.sequence < market.service.feed.sequence("ACME"):
+                watcher.take(await good.hear())
         assert market.figures.dropped == 1
         assert market.figures.subscriptions == 1
         await market.enter(order("last"))
-        follower.take(await good.hear())
-        assert follower.snapshots == 1
+        watcher.take(await good.hear())
+        assert watcher.snapshots == 1
         deaf.connection.transport.resume_reading()
         _messages, code, reason = await deaf.closing()
         assert code == 4008

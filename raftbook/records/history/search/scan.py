@@ -1,4 +1,4 @@
-"""Finds the blocks that a search must read, and reads them in pieces."""
+"""Finds the history blocks that a search must read, and reads them in pieces."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from raftbook.records.history.postings import (
     name_key,
 )
 from raftbook.records.history.questions import Find
-from raftbook.records.history.sections import Blocks, Wanted, blocks_of_order, blocks_with
+from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_of_order, blocks_with
 from raftbook.records.history.store import Reader, read_block, read_fresh
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
@@ -30,7 +30,7 @@ Steps = Generator[None, None, _T]
 _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 
 
-def block_range(connection: Connection, question: Find) -> Blocks:
+def block_range(connection: Connection, question: Find) -> HistoryBlocks:
     """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
 
     def block_at(column: str, least: int) -> int | None:
@@ -53,7 +53,7 @@ def block_range(connection: Connection, question: Find) -> Blocks:
         last.append(block_at("last_index", question.cursor[0] + 1))
     elif question.cursor is not None:
         first.append(block_at("last_index", question.cursor[0]))
-    return Blocks(
+    return HistoryBlocks(
         max(MAX_INTEGER if number is None else number for number in first),
         min((number for number in last if number is not None), default=MAX_INTEGER),
         question.newest_first,
@@ -79,7 +79,7 @@ def _wanted(question: Find) -> Wanted:
     return Wanted(names, None if question.symbol is None else {name_key(question.symbol)}, classes)
 
 
-def _block_numbers(reader: Reader, question: Find, within: Blocks) -> Iterator[int]:
+def _block_numbers(reader: Reader, question: Find, within: HistoryBlocks) -> Iterator[int]:
     """The blocks that can have answers."""
     connection = reader.connection
     if question.order_id is None:
@@ -124,7 +124,7 @@ def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest
     connection = reader.connection
     accepted_in = block_of_order(connection, order_id)
     numbers = blocks_of_order(
-        connection, reader.newest, order_id, accepted_in, Blocks(accepted_in, MAX_INTEGER, newest_first)
+        connection, reader.newest, order_id, accepted_in, HistoryBlocks(accepted_in, MAX_INTEGER, newest_first)
     )
     blocks = (read_block(connection, number, [encode_plain(order_id)]) for number in numbers)
     return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """How many reports the sessions keep, and which of them go first. This is rule 41 of SEMANTICS.md from level 5 on.
 
-Three kinds of reports have a room each, so no kind takes the room of another:
+Three kinds of reports have a pool each, so no kind pushes out another:
 
 - *Unsent* reports are those of a connected session, from its last mark on.
 - *Waiting* reports are the same for a session without a connection.
@@ -23,7 +23,7 @@ READ_AFTER_NS: Final = 600 * SECOND_NS
 
 
 @final
-class Room:
+class ReportPools:
     """The limits are multiples of CLOSED_ORDERS_KEPT, so that tests can make them small."""
 
     __slots__ = ("batch", "most_numbered", "most_spare", "most_unsent", "most_waiting", "spare_of_one")

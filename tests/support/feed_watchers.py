@@ -8,7 +8,7 @@ from typing import Any
 Message = dict[str, Any]
 
 
-class BookFollower:
+class BookWatcher:
     """A book by price, kept from the messages of the channel `book`; `sides` as the snapshot has them."""
 
     channel = "book"
@@ -55,7 +55,7 @@ class BookFollower:
         return bids[::-1], asks
 
 
-class Level3Follower(BookFollower):
+class Level3Watcher(BookWatcher):
     """Every order by price and arrival, kept from the messages of the channel `l3`."""
 
     channel = "l3"
@@ -97,7 +97,7 @@ class Level3Follower(BookFollower):
         )
 
 
-class TradesFollower:
+class TradesWatcher:
     """All trades of a symbol from the first that was seen on."""
 
     def __init__(self) -> None:
@@ -120,7 +120,7 @@ class TradesFollower:
         self.sequence = message["sequence"]
 
 
-class OrdersFollower:
+class OrdersWatcher:
     """The events of one account, in their order, and its open orders."""
 
     def __init__(self) -> None:

@@ -34,13 +34,13 @@ EVENTS_KEPT: Final = 100_000
 MOST_ACCOUNTS: Final = 50
 """The most accounts whose fills are compared with the tape. Further accounts get a warning."""
 MOST_FILLS: Final = 100_000
-"""The most fills that may wait for the tape, or for the auditor. The follower leaves a node that sends more."""
+"""The most fills that may wait for the tape, or for the auditor. The tape reader leaves a node that sends more."""
 WITNESS_S: Final = 5.0
 """How long a voter may take to sign its books."""
 BOOKS_S: Final = 30.0
 """How long a node may take to send books that a majority has."""
 MOST_FAILURES: Final = 3
-"""After so many failures in a row, the follower no longer prefers the node that fetches the signatures."""
+"""After so many failures in a row, the tape reader no longer prefers the node that fetches the signatures."""
 
 
 class Fill(NamedTuple):
@@ -51,7 +51,7 @@ class Fill(NamedTuple):
     told: Mapping[str, Any]
 
 
-class Follower:
+class TapeReader:
     """`feed` and `delivery` serve the `books`, which are None until the first have a majority.
 
     `url` is the node that sends the tape. Without one, `lost` is the time of the loss, by the loop and by the wall

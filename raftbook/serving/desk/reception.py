@@ -3,7 +3,7 @@
 
     may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ own batch done? ──▶ key still valid? ──▶ intake
 
-An `OrderEntry` takes these steps for commands that are answered one by one. Each connection has one, and all requests
+A `Reception` takes these steps for commands that are answered one by one. Each connection has one, and all requests
 with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
 or if it must wait, which would hold up the others.
 
@@ -108,7 +108,7 @@ def _nothing(*_: object) -> None:
     pass
 
 
-class OrderEntry:
+class Reception:
     """The commands of one connection that have no answer yet. `Visit.enter` has checked that the caller may send them.
 
     All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are answered
@@ -316,12 +316,12 @@ def wake(requests: Sequence[Request]) -> None:
 
 
 @final
-class RequestEntry:
+class RequestReception:
     """The commands of all requests that wait for their reports. `nobody` is a caller without a key."""
 
     def __init__(self, service: Service, nobody: Caller) -> None:
         self._service = service
-        self._shared = OrderEntry(service, nobody, wake)
+        self._shared = Reception(service, nobody, wake)
 
     async def submit(
         self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]

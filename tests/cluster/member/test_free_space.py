@@ -1,0 +1,119 @@
+"""Which nodes have space, and what a member makes of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.cluster.member.free_space import FreeSpace
+from raftbook.cluster.replication.storage.storage_space import StorageFigures
+from raftbook.errors import StorageFullError
+
+MIB = 1 << 20
+MARGIN_BYTES = 256 * MIB
+RESERVE_BYTES = 64 * MIB
+OTHERS = ("n2", "n3")
+VOTERS = ("n1", "n2", "n3")
+
+
+@pytest.fixture
+def space():
+    return FreeSpace("n1", MARGIN_BYTES)
+
+
+def fill(space, free_bytes=10 * MIB, reserve_bytes=RESERVE_BYTES):
+    space.measured(StorageFigures(free_bytes, reserve_bytes))
+
+
+def test_everybody_has_space_until_something_else_is_known(space):
+    space.check(OTHERS, VOTERS, is_voter=True)
+    assert space.may_propose(OTHERS, VOTERS)
+    assert space.peers_with_space(OTHERS) == ["n2", "n3"]
+
+
+def test_one_full_peer_of_two_changes_nothing_for_the_others(space):
+    space.told("n2", storage_full=True, is_voter=True)
+    space.check(OTHERS, VOTERS, is_voter=True)
+    assert space.may_propose(OTHERS, VOTERS)
+    assert space.peers_with_space(OTHERS) == ["n3"]
+
+
+def test_a_member_whose_own_disk_is_full_says_how_full_and_sends_clients_on(space):
+    fill(space)
+    assert not space.may_propose(OTHERS, VOTERS)
+    with pytest.raises(StorageFullError) as refused:
+        space.check(OTHERS, VOTERS, is_voter=True)
+    assert str(refused.value) == (
+        "the disk of n1 has 10 MiB free, less than the required 256 MiB (storage_reserve_bytes), so it takes no "
+        "new commands; free some space there, or submit to another node"
+    )
+    assert refused.value.retry_after_s > 0
+
+
+def test_a_member_whose_reserve_was_broken_into_says_so(space):
+    fill(space, free_bytes=300 * MIB, reserve_bytes=RESERVE_BYTES - 1)
+    with pytest.raises(StorageFullError, match="n1 was full, and its reserve has not been restored yet"):
+        space.check(OTHERS, VOTERS, is_voter=True)
+
+
+def test_without_a_majority_that_has_space_nobody_takes_anything(space):
+    space.told("n2", storage_full=True, is_voter=True)
+    space.told("n3", storage_full=True, is_voter=True)
+    assert not space.may_propose(OTHERS, VOTERS)
+    with pytest.raises(StorageFullError) as refused:
+        space.check(OTHERS, VOTERS, is_voter=True)
+    assert str(refused.value) == (
+        "too little disk space is left on n2 and n3, so no majority can take new commands; free some space there"
+    )
+    space.told("n3", storage_full=False, is_voter=True)
+    space.check(OTHERS, VOTERS, is_voter=True)
+    assert space.may_propose(OTHERS, VOTERS)
+
+
+def test_a_full_member_without_a_majority_elsewhere_sends_nobody_on(space):
+    fill(space)
+    space.told("n2", storage_full=True, is_voter=True)
+    with pytest.raises(StorageFullError, match=r"free some space there$"):
+        space.check(OTHERS, VOTERS, is_voter=True)
+
+
+def test_who_is_not_connected_is_not_counted(space):
+    space.told("n2", storage_full=True, is_voter=True)
+    with pytest.raises(StorageFullError):
+        # n3 does not answer: with n2 there would be a majority, if it had space.
+        space.check(("n2",), VOTERS, is_voter=True)
+    space.check((), VOTERS, is_voter=True)  # Nobody answers: that is no matter of space.
+    space.check(("n3",), VOTERS, is_voter=True)
+
+
+def test_a_learner_with_space_makes_no_majority():
+    """What it acknowledges does not count, so with the only other voter full nothing can be ordered."""
+    space = FreeSpace("n1", MARGIN_BYTES)
+    space.told("n2", storage_full=True, is_voter=True)
+    space.told("n3", storage_full=False, is_voter=False)
+    assert not space.may_propose(["n2", "n3"], VOTERS)
+    with pytest.raises(StorageFullError, match="too little disk space is left on n2"):
+        space.check(["n2", "n3"], VOTERS, is_voter=True)
+    space.told("n3", storage_full=False, is_voter=True)
+    assert space.may_propose(["n2", "n3"], VOTERS)
+
+
+def test_a_learner_counts_itself_as_little():
+    space = FreeSpace("n3", MARGIN_BYTES)
+    space.told("n1", storage_full=False, is_voter=True)
+    space.told("n2", storage_full=True, is_voter=True)
+    with pytest.raises(StorageFullError):
+        space.check(["n1", "n2"], VOTERS, is_voter=False)
+    space.check(["n1", "n2"], VOTERS, is_voter=True)
+
+
+def test_an_observers_space_is_its_own_affair(space):
+    space.told("n2", storage_full=True, is_voter=True)
+    space.told("n4", storage_full=False, is_voter=True)
+    assert not space.may_propose(("n2", "n4"), VOTERS)
+    assert space.may_propose(("n2", "n4"), ("n1", "n2", "n4"))
+    observer = FreeSpace("n4", MARGIN_BYTES)
+    observer.told("n1", storage_full=True, is_voter=True)
+    observer.check(VOTERS, VOTERS, is_voter=False)
+    observer.told("n2", storage_full=True, is_voter=True)
+    with pytest.raises(StorageFullError, match="left on n1 and n2"):
+        observer.check(VOTERS, VOTERS, is_voter=False)
