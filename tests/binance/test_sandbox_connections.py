@@ -39,7 +39,8 @@ def new_layer(*, is_enforced=True):
         note_ban=layer.note_ban,
     )
     with_binance(node)
-    service = SimpleNamespace(play_money=list, submit_own=lambda _: asyncio.sleep(0, result=True), refusals=[])
+    submissions = SimpleNamespace(play_money=list, refusals=[])
+    service = SimpleNamespace(submissions=submissions, submit_own=lambda _: asyncio.sleep(0, result=True))
     layer.open(NodeApp(node, new_binance_door=partial(binance_door, limits=limits)), service, limits, 0)
     return layer
 

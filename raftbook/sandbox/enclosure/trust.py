@@ -74,7 +74,7 @@ def _environments(command: Sequence[str]) -> Iterator[str]:
     """Patterns for the folders of the Python environments that the command may use."""
     programs = [shutil.which(word) for word in command]
     folders = [Path(path).parent for one in filter(None, programs) for path in (one, os.path.realpath(one))]
-    for folder in (*folders, *map(Path, os.get_exec_path()), Path(sys.executable).parent):
+    for folder in (*folders, *map(Path, os.get_exec_path()), Path(sys.prefix, "bin")):
         yield glob.escape(str(folder.absolute().parent))
     yield from map(os.path.expanduser, _USUAL_ENVIRONMENTS)
 

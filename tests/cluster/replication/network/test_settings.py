@@ -137,6 +137,6 @@ async def test_only_voters_must_have_the_same_durability():
     node = MemoryNode(make_config("a:1", "b:2"))
     hasty = settings(cluster=ClusterConfig(name="test", durability=Durability.OS))
     node._transport.settings = {"n1": settings(), "observer": hasty}
-    assert node.different_settings == {}
+    assert node.cluster.different_settings == {}
     node._transport.settings["n2"] = hasty
-    assert node.different_settings == {"[cluster] durability": {"n1": "fsync", "n2": "os"}}
+    assert node.cluster.different_settings == {"[cluster] durability": {"n1": "fsync", "n2": "os"}}
