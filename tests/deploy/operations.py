@@ -248,8 +248,8 @@ class Operator:
             say(f"  ok: {node_id} shows the new certificate")
 
     def copy_history(self) -> None:
-        """The follower"""
-        key = json.loads(self.follow(self.desk, "key of the follower"))["key"]
+        """The copier"""
+        key = json.loads(self.follow(self.desk, "key of the copier"))["key"]
         machine = self.new_machine("copy", "10.0.0.50")
         self.desk.copy_to(machine, "certs/ca.pem")
         self.follow(machine, "follow", {"rb_read_5c0e61f2a7d94b38_…": key})
@@ -259,7 +259,7 @@ class Operator:
         machine.reboot()
         self.check()
         machine.wait_until(f"[ $({count}) = {self.trades} ]")
-        say(f"  ok: after a reboot of the follower's machine, the copy has {self.trades} trades")
+        say(f"  ok: after a reboot of the copier's machine, the copy has {self.trades} trades")
         machine.destroy()
 
     def restore(self) -> None:
