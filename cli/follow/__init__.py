@@ -3,6 +3,6 @@
 tables.py    the tables, and the rows that a stretch of the log adds to them
 database.py  what both databases do: makes the tables, and writes rows and position in one transaction
 drivers.py   what differs between PostgreSQL and SQLite
-follower.py  asks the nodes, and goes on after failures
+copier.py    asks the nodes, and goes on after failures
 lag.py       tells people and Prometheus how far behind the copy is
 """

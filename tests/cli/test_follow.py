@@ -18,7 +18,7 @@ import httpx
 import pytest
 from typer.testing import CliRunner
 
-from cli.follow import follower
+from cli.follow import copier
 from cli.follow.database import Database
 from cli.follow.drivers import Sqlite
 from cli.follow.lag import Lag
@@ -57,7 +57,7 @@ VOLUME, FEES, PROOF, LAST_HOUR = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTA
 
 @pytest.fixture(autouse=True)
 def _no_pauses(monkeypatch):
-    monkeypatch.setattr(follower, "RETRY_S", 0)
+    monkeypatch.setattr(copier, "RETRY_S", 0)
 
 
 @pytest.fixture
@@ -287,7 +287,7 @@ def test_it_outlasts_an_outage_but_gives_up_after_a_minute_of_refusals(file, mon
         return write(*arguments)
 
     monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
-    monkeypatch.setattr(follower, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(copier, "time", SimpleNamespace(monotonic=lambda: clock.now))
     monkeypatch.setattr(Database, "write", failing)
     with served_node(*PAST) as url:
         finished = CliRunner().invoke(app, ["history", "follow", str(file), "--url", url])

@@ -219,9 +219,9 @@ def follow(
     moment; it goes on where it was.
     """
     from cli.display.output import progress_bar
+    from cli.follow.copier import Copier
     from cli.follow.database import Database
     from cli.follow.drivers import driver_for
-    from cli.follow.follower import Follower
     from cli.follow.lag import Lag
 
     lag, trades = Lag(tells_progress=not sys.stderr.isatty(), tells_end=not once), 0
@@ -237,7 +237,7 @@ def follow(
             lag.serve(metrics)
         position = talk(
             access,
-            lambda client: Follower(client, Database(driver), lag, count, is_once=once, accepts_gaps=accept_gaps).run(),
+            lambda client: Copier(client, Database(driver), lag, count, is_once=once, accepts_gaps=accept_gaps).run(),
         )
     found: dict[str, object] = {
         "new_trades": trades,

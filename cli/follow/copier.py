@@ -29,12 +29,12 @@ from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIM
 POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
 PATIENCE_S: Final = 60.0
-"""The follower gives up if the database refuses it for so long. With `--once`, this holds for all failures."""
+"""The copier gives up if the database refuses it for so long. With `--once`, this holds for all failures."""
 _WAIT_S: Final = 5.0
 _MOST_BALANCES: Final = 200_000
 
 
-class Follower:
+class Copier:
     """With `is_once`, it ends when it has all that was committed at its start. `on_trades` hears of their number."""
 
     def __init__(
@@ -102,7 +102,7 @@ class Follower:
                 rows = {GAPS: [[position.log_index, after.log_index - 1]]}
                 after = after._replace(has_gaps=True, balance_count=0)
             if after != position and not self._database.write(position, after, rows, stretch):
-                await asyncio.sleep(RETRY_S)  # Another follower has written first. It may go on for a while.
+                await asyncio.sleep(RETRY_S)  # Another copier has written first. It may go on for a while.
                 self._balances.clear()
                 position = self._database.position() or await self._begin()
                 continue
@@ -140,7 +140,7 @@ class Follower:
             position = self._database.create(first)
         self._check_origin(position, answer)
         self._database.settle_in()
-        # The position is read first, since another follower may go on meanwhile.
+        # The position is read first, since another copier may go on meanwhile.
         committed = await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
         if committed.log_index < position.log_index - 1:
             raise self._restored()
@@ -152,7 +152,7 @@ class Follower:
             )
             return await self._begin()
         self._database.restore_views()
-        # The follower of an earlier release passes corrections without marking them. This answer has all of them.
+        # The copier of an earlier release passes corrections without marking them. This answer has all of them.
         first_stretch = cast("Json", answer.document)
         if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:
             self._database.write(position, position, {}, first_stretch)
