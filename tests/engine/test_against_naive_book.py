@@ -45,7 +45,9 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.vocabulary.commands import PayDividend
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.adjustment_flow import OF_ADJUSTMENTS
 from tests.engine.against_naive_book import (
@@ -412,6 +414,18 @@ def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgo
     both.assert_equal_state()
 
 
+def reached_by_endless_dividends():
+    both, one = SideBySide(closed_orders_kept=1), Number(1, 2)
+    both.apply(0, (RaiseLevel(6), AddAsset("USD", 2)))
+    both.apply(0, tuple(PayDividend("USD", one, "USD", "bank", f"r{number}") for number in range(KEPT_IN_ALL + 1)))
+    both.assert_equal_state()
+    return both.reached
+
+
+def test_both_take_only_so_many_adjustments():
+    assert reached_by_endless_dividends()["adjustment_rejected: too_many_adjustments"] == 1
+
+
 @pytest.mark.campaign
 def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     """Or the comparison would say less than it seems to."""
@@ -419,7 +433,7 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
     reached += sum((live_at_a_venue(seed).reached for seed in range(1, 13)), Counter())
     reached += sum((live_with_adjustments(seed).reached for seed in range(2, 9)), Counter())
-    reached += live(1, tight=True, level="5").reached
+    reached += live(1, tight=True, level="5").reached + reached_by_endless_dividends()
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []

@@ -49,6 +49,11 @@ SUCCEED = {
 REFUSED_BY_THE_NODE = {
     "account revoke": (("0123456789abcdef",), "0123456789abcdef"),
     "instrument settle": (("ACME", "--price", "1", "--yes"), "contract"),
+    "correct trade": (("1", "--reason", "typo"), "trade"),
+    "correct settlement": (("ACME", "--price", "1", "--reason", "typo"), "contract"),
+    "dividend": (("GOLD", "1", "USD", "--from", "alice", "--reference", "q1"), "GOLD"),
+    "question add": (("RACE", "--title", "Who?", "--answer", "ANN", "--quote-asset", "USD"), "answers"),
+    "question settle": (("RACE", "--void"), "question"),
     "fix end": (("alice", "RAFTBOOK"), "session"),
     "fix reset": (("alice", "RAFTBOOK"), "session"),
     "fix forget": (("alice", "RAFTBOOK"), "session"),
