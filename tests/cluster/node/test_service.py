@@ -395,7 +395,7 @@ async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_s
 async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, monkeypatch):
     alone, _peers, _failures = make_service(tmp_path, 1)
     alone.start()
-    await alone.submit([ORDER], wait_s=5.0)
+    await alone.submissions.submit([ORDER], wait_s=5.0)
     await alone.stop()
     StorageFolder(FileDisk(tmp_path, "os"), "test", "n1", 2).begin_anew("a" * 32, ("n1", "n2"))
     monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
