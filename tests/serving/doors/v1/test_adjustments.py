@@ -14,6 +14,7 @@ from raftbook.serving.server.formats import slices
 from tests.serving.doors.v1.conftest import open_market
 from tests.serving.doors.v1.test_venue import NEXT, enter, read
 from tests.support.contracts import CONTRACTS, RACE, trade
+from tests.support.large_reads import read_by_children
 from tests.support.memory_node import MemoryNode, make_config
 
 WHY = {"explanation": "mistyped"}
@@ -93,7 +94,7 @@ async def test_a_node_that_cannot_catch_up_does_not_deny_a_trade(monkeypatch):
 @pytest.mark.parametrize("largest_copy", [0, slices.LARGEST_COPY])
 async def test_a_dry_run_shows_what_the_command_then_does(http, monkeypatch, largest_copy):
     await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))
-    monkeypatch.setattr(slices, "LARGEST_COPY", largest_copy)
+    read_by_children(monkeypatch, largest_copy=largest_copy)
 
     async def balances():
         return {one["account"]: int(one["balance"].replace(".", "")) for one in await read(http, "/v1/balances")}
