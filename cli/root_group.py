@@ -5,7 +5,9 @@ A command is loaded when it runs, since loading all of them takes longer than mo
 
 from __future__ import annotations
 
+import atexit
 import errno
+import gc
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -252,6 +254,9 @@ class RootGroup(Group):
     ) -> Any:
         """Runs the command in `args` and exits with its code. Returns the code instead if `standalone_mode` is off."""
         write_in_any_locale()
+        if args is None:  # The process is ours, and not that of a program that calls a command.
+            # Before it ends, Python would search all modules for garbage. That is a fifth of a short command's time.
+            atexit.register(gc.freeze)
         try:
             exit_code = super().main(args, prog_name, complete_var, False, windows_expand_args, **extra)
         except typer.TyperException as error:

@@ -114,6 +114,13 @@ class TestModules:
         heavy = {"asyncio", "httpx", "raftbook.client", *HEAVY_MODULES}
         assert heavy & {*self.loaded_by(*arguments)} == set()
 
+    @pytest.mark.parametrize(("call", "is_searched"), [("app()", False), ("app(['--version'])", True)])
+    def test_only_the_end_of_another_program_searches_the_modules_for_garbage(self, call, is_searched):
+        count = "import atexit, gc; atexit.register(lambda: print(len(gc.get_objects())))"
+        command = [sys.executable, "-c", f"{count}; from cli.main import app; {call}", "--version"]
+        output = subprocess.check_output(command, cwd=PROJECT_ROOT, env=environment(), text=True)
+        assert (int(output.split()[-1]) > 1_000) == is_searched
+
     def test_a_command_loads_no_other(self):
         modules = self.loaded_by("orders", "--help")
         assert "cli.commands.trading.orders" in modules
