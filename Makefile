@@ -16,13 +16,13 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-slow soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 demo: $(VENV)/ready
 	$(BIN)/raftbook demo
 
-# The three tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
+# The four tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
 PYTEST := $(BIN)/python -m pytest --dist loadgroup
 test: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m quick
@@ -36,6 +36,9 @@ test-campaigns: $(VENV)/collected
 # Both in one run, which is faster: some tests wait, while others compute.
 test-slow: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m "system or campaign"
+
+test-long: $(VENV)/collected
+	$(PYTEST) --numprocesses 2 -m long
 
 # Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
 test-deploy: $(VENV)/ready
@@ -135,9 +138,9 @@ interpreted:
 test-compiled: compiled
 	$(MAKE) test
 
-# Runs the tests that cannot run compiled.
+# Runs the tests that cannot run compiled, except the long ones.
 test-interpreted: $(VENV)/collected interpreted
-	$(PYTEST) --numprocesses 2 -m interpreted
+	$(PYTEST) --numprocesses 2 -m "interpreted and not long"
 
 format: $(VENV)/ready
 	$(BIN)/ruff check --fix .

@@ -2,7 +2,8 @@
 
 quick       `make test`            needs only Python, and never skips
 system      `make test-system`     needs processes, root, a browser or other programs
-campaign    `make test-campaigns`  many seeds, recorded markets, chaos, fuzzing and benchmarks
+campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing and benchmarks
+long        `make test-long`       more of the same, for which `.ci/run` has no time
 
 The nearest marker decides: that of the test, of its class, or of its file (`pytestmark`). A test without one is quick.
 """
@@ -13,7 +14,7 @@ from typing import Final
 
 import pytest
 
-TIERS: Final = ("quick", "system", "campaign")
+TIERS: Final = ("quick", "system", "campaign", "long")
 
 
 def tier_of(item: pytest.Item) -> str:
@@ -33,5 +34,6 @@ def leave_one_tier_each(items: list[pytest.Item]) -> None:
 
 
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
-    """`count` parameters from `first` on. The first `quick` of them run in `make test`, the others in the campaigns."""
-    return [pytest.param(first + n, marks=() if n < quick else pytest.mark.campaign) for n in range(count)]
+    """`count` parameters from `first` on. The first `quick` of them are quick, and the others long."""
+    assert 0 < quick < count
+    return [pytest.param(first + n, marks=() if n < quick else pytest.mark.long) for n in range(count)]

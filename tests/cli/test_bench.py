@@ -126,6 +126,7 @@ def figures_of(measured):
     return {measurement.name: measurement.figures for measurement in measured}
 
 
+@pytest.mark.long
 def test_the_engine(bench, monkeypatch):
     recorded = engine.recorded_file()
     if recorded is not None:
@@ -179,7 +180,14 @@ def test_an_attack_that_leads_to_something_else_is_not_measured():
 NEEDS_ETCD = pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd: apt-get install etcd-server")
 
 
-@pytest.mark.parametrize("system", ["raftbook", "stock", pytest.param("etcd", marks=NEEDS_ETCD)])
+@pytest.mark.parametrize(
+    "system",
+    [
+        "raftbook",
+        pytest.param("stock", marks=pytest.mark.long),
+        pytest.param("etcd", marks=[pytest.mark.long, NEEDS_ETCD]),
+    ],
+)
 async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch):
     """Each way of sending orders once; the others differ from these in their numbers."""
     against = [] if system == "raftbook" else [system]
@@ -264,6 +272,7 @@ async def test_the_client(bench):
     assert all(figures["client_cpu_us_per_order"] > 0 for figures in measured.values())
 
 
+@pytest.mark.long
 async def test_recovery(bench):
     measured = figures_of(await recovery.measure_recovery(bench))
     assert list(measured) == list(recovery.STEPS)
@@ -289,6 +298,7 @@ async def test_instances_keep_up_with_the_cluster(bench, monkeypatch):
     assert figures["orders_per_s"] > 0
 
 
+@pytest.mark.long
 async def test_one_shard_and_two(bench):
     measured = figures_of(await shards.measure_shards(bench))
     for way, figures in zip(shards.WAYS, measured.values(), strict=True):
@@ -296,6 +306,7 @@ async def test_one_shard_and_two(bench):
         assert ("gateway_cpu_us_per_order" in figures) == way.has_gateway
 
 
+@pytest.mark.long
 async def test_every_large_request_has_a_neighbour(bench, monkeypatch):
     monkeypatch.setattr(neighbours, "REPEATS", 20)
     monkeypatch.setattr(neighbours, "ABREAST", 2)
@@ -308,6 +319,7 @@ async def test_every_large_request_has_a_neighbour(bench, monkeypatch):
     assert all(figures["ratio"] > 0 for figures in costs)
 
 
+@pytest.mark.long
 async def test_the_same_orders_over_v1_and_over_binances_api(bench):
     measured = figures_of(await binance.measure_binance(bench))
     assert len(measured) == len(binance.LOADS) * len(binance.APIS)

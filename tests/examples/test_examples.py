@@ -29,7 +29,7 @@ CLIENT = {client.package: client for client in CLIENTS}
 def need(*clients: Client) -> None:
     for client in clients:
         if not client.is_installed:
-            pytest.skip(f"no {client.package} in its environment: run python -m tests.binance.clients.environments")
+            pytest.skip(f"no {client.package} in its environment: run {client.how_to_install}")
 
 
 def run(script: str, folder: Path, *programs: Path, **variables: str) -> str:
@@ -75,17 +75,19 @@ def test_freqtrade_buys_and_sells_by_its_sample_strategy(tmp_path):
     assert prices == pytest.approx({"buy": 60_000, "sell": 63_000}, abs=50)
 
 
-def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path):
+@pytest.mark.parametrize("is_long", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path, is_long):
     """A sandbox has no TLS, so the script of cryptofeed runs its example. The sandbox ends with the namespace."""
     clients = {client.example: client for client in CLIENTS if client.example.suffix == ".py"}
     clients[EXAMPLES / "clients" / "with_ccxt_at_several_nodes.py"] = CLIENT["ccxt"]
     assert {*clients} == {*(EXAMPLES / "clients").glob("*.py")}
+    clients = {example: client for example, client in clients.items() if client.is_long == is_long}
     need(*clients.values())
     programs = [shlex.join([str(one.python), str(example)]) for example, one in clients.items() if not one.needs_tls]
     start = "mkfifo opened; raftbook sandbox --symbols BTCUSDT > opened & read -r line < opened"
     output = run("; ".join([start, *programs]), tmp_path)
     bought = map(Decimal, re.findall(r"bought ([\d.]+) at \d{5}", output))  # One program prints each of its fills.
-    assert sum(bought) == len(programs) * Decimal("0.001"), output
+    assert sum(bought) == len(programs) * Decimal("0.001") > 0, output
 
 
 def test_each_fault_breaks_the_naive_bot_and_not_the_careful_one(tmp_path):

@@ -1,11 +1,12 @@
 """The programs that the API for Binance's clients is tested with, each unchanged and in an environment of its own.
 
 `python -m tests.binance.clients.environments` installs what is missing into the user's cache folder. It takes about two
-gigabytes, and some minutes the first time.
+gigabytes, and some minutes the first time. `--long` adds those that only `make test-long` needs.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import shutil
 import subprocess
@@ -33,6 +34,12 @@ class Client(NamedTuple):
     needs_tls: bool = False
     signs_with: str | None = "ed25519"
     """The kind of key with which it is tried. None: it has no account."""
+    is_long: bool = False
+    """It takes so long to install that its tests are in the tier `long`."""
+
+    @property
+    def how_to_install(self) -> str:
+        return "python -m tests.binance.clients.environments" + (" --long" if self.is_long else "")
 
     @property
     def folder(self) -> Path:
@@ -86,6 +93,7 @@ CLIENTS: Final = (
         needs="aiohttp async-timeout<5 bidict cachetools hexbytes numpy pandas pydantic pyyaml requests ruamel.yaml "
         "six sqlalchemy tqdm typer ujson urllib3<2",
         signs_with="hmac",
+        is_long=True,
     ),
     Client("ccxt", "4.5.97", signs_with="hmac"),
     Client("freqtrade", "2026.9", signs_with="hmac"),
@@ -97,8 +105,8 @@ CLIENTS: Final = (
 )
 
 
-def install_missing() -> None:
-    missing = [client for client in CLIENTS if not client.is_installed]
+def install_missing(*, long: bool) -> None:
+    missing = [client for client in CLIENTS if not client.is_installed and (long or not client.is_long)]
     if missing:
         FOLDER.mkdir(parents=True, exist_ok=True)
         BUILD_SETTINGS.write_text("[build_ext]\nparallel = 2\n")
@@ -128,7 +136,9 @@ def _run(*command: str | Path) -> None:
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--long", action="store_true", help="also install Hummingbot, which compiles for minutes")
     try:
-        install_missing()
+        install_missing(long=parser.parse_args().long)
     except subprocess.CalledProcessError as error:
         sys.exit(f"A client could not be installed: {error}")

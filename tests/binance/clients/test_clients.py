@@ -28,7 +28,12 @@ pytestmark = pytest.mark.system
             if client.signs_with is None or client.package == "ccxt"
         ),
         *(
-            pytest.param(client, ("--keys", client.signs_with), id=f"{client.package}-{client.signs_with}")
+            pytest.param(
+                client,
+                ("--keys", client.signs_with),
+                id=f"{client.package}-{client.signs_with}",
+                marks=pytest.mark.long if client.is_long else (),
+            )
             for client in CLIENTS
             if client.signs_with is not None
         ),
@@ -46,7 +51,7 @@ def test_a_market_maker_and_a_taker_go_on_while_leaders_are_killed():
 def run(client: Client, module: str, *options: str) -> None:
     """Runs the module, which needs the client, to its end."""
     if not client.is_installed:
-        pytest.skip(f"no {client.package} in its environment: run python -m tests.binance.clients.environments")
+        pytest.skip(f"no {client.package} in its environment: run {client.how_to_install}")
     if command_in_namespaces(["true"]) is None:
         pytest.skip("clients of Binance need a network of their own, so that they cannot reach the real exchange")
     command = [sys.executable, "-m", module, *options]

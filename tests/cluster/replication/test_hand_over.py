@@ -424,7 +424,7 @@ class TestInVain:
             cluster.wait(lambda: bool(cluster.leaders), timeout_s=1.5)
             load.end()
 
-    @pytest.mark.parametrize("seed", seeds(3, quick=0))
+    @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_leader_that_is_cut_off_while_it_hands_over_loses_nothing(self, seed):
         with make_cluster(seed, member_count=5) as cluster:
             leader = cluster.settle()

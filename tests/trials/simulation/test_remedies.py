@@ -11,7 +11,7 @@ import pytest
 
 import hatch_build
 import raftbook.trials.simulation
-from raftbook.trials.simulation.remedies import REMEDIES, as_markdown, find, without
+from raftbook.trials.simulation.remedies import ACCIDENT, REMEDIES, as_markdown, find, without
 
 pytestmark = pytest.mark.campaign
 
@@ -25,18 +25,30 @@ def seeds_of_the_table() -> dict[str, int]:
 
 
 SEEDS = seeds_of_the_table()
+SHORT = {
+    *(remedy.name for remedy in REMEDIES if remedy.source == ACCIDENT),
+    "only a conflict truncates",
+    "a vote outlives its process",
+    "records carry checksums",
+    "every start has an origin of its own",
+    "a dot that such a leader repeats is executed once",
+    "a client order id is one order",
+    "a transfer counts once",
+}
+"""Their lives are short, and reach Raft, the log, the intake, the engine and money. The other remedies are `long`."""
 
 
 @pytest.mark.quick
 def test_the_table_has_a_seed_for_every_remedy():
-    assert SEEDS.keys() == {remedy.name for remedy in REMEDIES}
+    assert SEEDS.keys() == {remedy.name for remedy in REMEDIES} >= SHORT
 
 
 def case_of(remedy):
     """A name in a compiled module cannot be replaced."""
     modules = [inspect.getmodule(one.owner).__name__ for one in (remedy, remedy.besides) if one is not None]
     is_in_compiled = any(f"{module.replace('.', '/')}.py" in COMPILED for module in modules)
-    return pytest.param(remedy, id=remedy.name, marks=pytest.mark.interpreted if is_in_compiled else ())
+    marks = [pytest.mark.campaign if remedy.name in SHORT else pytest.mark.long]
+    return pytest.param(remedy, id=remedy.name, marks=[*marks, pytest.mark.interpreted] if is_in_compiled else marks)
 
 
 @pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])

@@ -244,7 +244,7 @@ async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http
     assert (await http.get("/docs/nothing.js")).json()["code"] == "no_such_asset"
 
 
-@pytest.mark.campaign
+@pytest.mark.long
 def test_schemathesis_finds_nothing_at_a_real_node():
     """A short run with all checks; `make fuzz-api` makes long ones. A finding prints how to repeat it."""
     command = [sys.executable, "-m", "tests.fuzzing", "--seed", "1", "--max-examples", "4", "--no-shrink"]
