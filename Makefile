@@ -9,6 +9,7 @@ CHAOS := --seeds 1-20
 FIGURES := measure
 FIX_FAILOVER :=
 FUZZ_API := --max-examples 200
+INTERPRETED := not long
 MINUTES := 30
 MUTANTS :=
 SIMULATE := --seeds 200
@@ -138,9 +139,9 @@ interpreted:
 test-compiled: compiled
 	$(MAKE) test
 
-# Runs the tests that cannot run compiled, except the long ones.
+# Runs the tests that cannot run compiled. INTERPRETED=long runs the long ones among them.
 test-interpreted: $(VENV)/collected interpreted
-	$(PYTEST) --numprocesses 2 -m "interpreted and not long"
+	$(PYTEST) --numprocesses 2 -m "interpreted and $(INTERPRETED)"
 
 format: $(VENV)/ready
 	$(BIN)/ruff check --fix .

@@ -183,8 +183,8 @@ class TestHandOver:
             assert third is not second
             load.end()
 
-    @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
-    @pytest.mark.parametrize("seed", seeds(2, quick=1))
+    @pytest.mark.parametrize("member_count", [3, 5])
+    @pytest.mark.parametrize("seed", range(2))
     @pytest.mark.campaign
     def test_a_rolling_restart_of_all_nodes_leaves_no_gap(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:

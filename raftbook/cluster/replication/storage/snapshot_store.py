@@ -9,7 +9,8 @@ next. `latest` refuses, names the damaged file, and says what helps: rebuild fro
 sound snapshot meets the log, move the damaged file away. With `log_base_index` it also refuses a newest snapshot that
 ends before the log begins.
 
-The newest two are kept; the older serves a transfer to a peer that began before the newest was made.
+The newest two are kept; the older serves a transfer to a peer that began before the newest was made. A node that
+stops also keeps the one at which its log begins.
 
 A node that stops leaves a file `recent-<index>-<term>` beside its snapshot: a CRC32C, and the results of the latest
 entries. It goes with its snapshot, and no peer gets it.
