@@ -187,8 +187,10 @@ def _decode_header(body: bytes) -> _SegmentHeader:
         raise _VersionError(fields[0])
     _, cluster, node_id, number, starts_anew, state, term_starts = fields
     term, voted_for, voter, base_index, base_term, last_index = state
-    numbers = [term, base_index, base_term, last_index, *[value for start in term_starts for value in start]]
-    if not (all(type(value) is int for value in numbers) and (voted_for is None or type(voted_for) is str)):
+    numbers = [number, term, base_index, base_term, last_index, *[value for start in term_starts for value in start]]
+    names = [cluster, node_id] if voted_for is None else [cluster, node_id, voted_for]
+    by_type = [(int, numbers), (str, names), (bool, [starts_anew, voter])]
+    if not all(type(value) is wanted for wanted, values in by_type for value in values):
         raise ValueError("a field has the wrong type")
     starts = [TermStart(index, start_term) for index, start_term in term_starts]
     log_state = LogState(term, voted_for, voter, base_index, base_term, last_index, starts)

@@ -299,11 +299,16 @@ def test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark():
 
 
 @pytest.mark.parametrize(
-    ("state", "term_starts"),
-    [([0, None, False, b"", 0, 0], []), ([0, 7, False, 0, 0, 0], []), ([1, None, False, 0, 0, 0], [[1, "1"]])],
+    ("place", "wrong"),
+    [
+        *((1, 7), (2, -1), (3, True), (4, 0)),
+        *((5, [0, None, False, b"", 0, 0]), (5, [0, 7, False, 0, 0, 0]), (5, [0, None, 1, 0, 0, 0]), (6, [[1, "1"]])),
+    ],
 )
-def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(state, term_starts):
-    header = cbor2.dumps([1, *N1, 1, False, state, term_starts])
+def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(place, wrong):
+    fields = [1, *N1, 1, False, [1, None, False, 0, 0, 0], []]
+    fields[place] = wrong
+    header = cbor2.dumps(fields)
     disk = SimulatedDisk()
     disk.put("log-0000000000000001", encode_record(Record(RecordKind.SEGMENT, body=header), 0, 0, 0)[0])
     with pytest.raises(DamagedLogError, match="its header is not valid"):
