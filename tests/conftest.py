@@ -31,7 +31,7 @@ IN_VIRTUAL_TIME = (
     *(f"tests/cluster/node/test_{name}.py" for name in ("feed_keeper", "publisher", "service")),
 )
 
-# A busy machine makes single examples slow without making them wrong. Only a long run draws new examples each time.
+# A busy machine makes single examples slow without making them wrong. Only a long run or a seed draws new examples.
 settings.register_profile(
     "raftbook",
     deadline=None,
@@ -63,6 +63,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "real_loop: needs real time, for its threads, processes or sockets")
+    if config.getoption("--hypothesis-seed") is not None:  # With fixed examples, Hypothesis would ignore the seed.
+        settings.register_profile("seeded", settings.default, derandomize=False)
+        settings.load_profile("seeded")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from collections import Counter
 
 import pytest
@@ -82,3 +84,13 @@ def test_no_file_with_properties_is_left_out():
 )
 def test_the_commands_run(kind, shortened):
     assert failure_of(f"{kinds_of_tests()[kind][-1].format(seed=1)} {shortened}") is None
+
+
+@pytest.mark.campaign
+def test_a_seed_chooses_the_examples_of_a_property_test():
+    def examples(seed):
+        options = ["-qs", "-m", "hypothesis", "--hypothesis-verbosity=verbose", f"--hypothesis-seed={seed}"]
+        command = [sys.executable, "-m", "pytest", *options, "tests/vocabulary/test_cursor.py"]
+        return subprocess.check_output(command, cwd=PROJECT_FOLDER, text=True).splitlines()[:-1]  # The last has a time.
+
+    assert examples(1) == examples(1) != examples(2)
