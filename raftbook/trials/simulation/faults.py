@@ -175,7 +175,9 @@ class Nemesis:
         if name in founders and not is_majority(founders, holders):
             return False
         table = self._cluster.table.values()
-        lists = {voters for _, voters in self._lists(node) if voters is not None} or {founders}
+        # Once the log names the nodes, others get no more entries. They have no vote, and their lists stay old.
+        strangers = [one for one in others if table and one.node_id not in self._cluster.table]
+        lists = {voters for _, voters in self._lists(node, *strangers) if voters is not None} or {founders}
         # A leader may give it a vote before it learns that the disk is lost.
         is_wanted = name in self._recent(self._promoted_at) | {record.node_id for record in table if record.is_voter}
         if is_wanted and (

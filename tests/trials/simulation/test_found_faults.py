@@ -9,15 +9,18 @@ import pytest
 from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import VoteRequest
+from raftbook.cluster.replication.storage.log_segments import segment_name
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
+from raftbook.trials.simulation.faults import Nemesis
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.life import CONVERGENCE_S, come_to_rest, recover
+from raftbook.trials.simulation.mix import draw_mix
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME
 from raftbook.trials.simulation.world.replay import InvariantError
-from raftbook.trials.simulation.world.settings import ClusterSettings, founders_of
-from raftbook.vocabulary.commands import CancelAll, RaiseLevel
+from raftbook.trials.simulation.world.settings import ClusterSettings, add_node, founders_of
+from raftbook.vocabulary.commands import CancelAll, RaiseLevel, RemoveNode
 from raftbook.vocabulary.types import NEWEST_LEVEL, Side
 from tests.engine.exchanges import limit
 from tests.trials.simulation.markets import acme_cluster, execute
@@ -142,3 +145,38 @@ def test_a_loss_that_only_a_recovered_cluster_knows_of_is_excused_only_after_a_c
         with nullcontext() if was_copied else pytest.raises(InvariantError, match="leads without"):
             cluster.checks.finished()
         assert cluster.checks.beyond_help == ({NOT_KNOWN} if was_copied else set())
+
+
+def test_a_successor_may_begin_a_term_after_the_leader_that_asked_it_has_stepped_down():
+    with acme_cluster(member_count=5) as cluster:
+        leader = cluster.settle()
+        successor, *rest = cluster.others(leader)
+        cluster.network.cut_off(successor.node_id, *(node.node_id for node in rest))
+        cluster.run_for(5.0)
+        for node in rest:
+            node.kill()
+        cluster.run_for(cluster.settings.raft.fallback_timeout_s - 0.2)
+        cluster.network.link_delay_s[leader.node_id, successor.node_id] = (0.3, 0.3)
+        term = leader.raft.term
+        leader.hand_over()
+        cluster.wait(lambda: not leader.leads)
+        assert successor.raft.term == term
+        cluster.wait(lambda: successor.raft.term > term)
+
+
+def test_the_old_list_of_a_node_that_the_log_does_not_name_keeps_nobody_from_a_rebuild():
+    with acme_cluster(founders=founders_of(3)) as cluster:
+        nemesis = Nemesis(cluster, draw_mix(1))
+        cluster.wait(lambda: bool(cluster.table))
+        leader = cluster.settle()
+        observer, _ = cluster.others(leader)
+        stranger = cluster.add_node()
+        stranger.kill()
+        stranger.journal.reset(1, 1, cluster.member_ids)
+        leader.enter([RemoveNode(observer.node_id)])
+        cluster.wait(lambda: not observer.is_running)
+        cluster.wait_for_leader().enter([add_node(observer.node_id, is_voter=False)])
+        cluster.run_for(1.0)
+        observer.disk.put(segment_name(1), b"damaged")
+        nemesis.bring_back(observer)
+        assert cluster.checks.recoveries["a node is rebuilt"] == 1

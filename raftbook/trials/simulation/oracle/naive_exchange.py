@@ -48,6 +48,7 @@ from raftbook.trials.simulation.oracle.naive_records import (
 from raftbook.trials.simulation.oracle.naive_schedules import (
     StepKind,
     next_step,
+    note_work,
     set_schedule,
     take_step,
     times_of_steps,
@@ -161,6 +162,8 @@ class NaiveExchange(FundedRecords):
         over = sorted([refusal for refusal in self._refusals if refusal[2] < time], key=lambda refusal: refusal[2])
         for refusal in over[: self.work_limits.command_events if self.feature_level >= 5 else None]:
             self._refusals.remove(refusal)
+        for book in self.books.values():
+            note_work(book)
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
             if step is not StepKind.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
@@ -169,7 +172,7 @@ class NaiveExchange(FundedRecords):
             self.steps_taken[step] += 1
         self.time = time
         for book in self.books.values():
-            book.stepped_until = time
+            book.stepped_until, book.had_work = time, False
         self._expire(time)
         self._catch_up()
         self._end_left_over()

@@ -244,6 +244,7 @@ class NaiveBook:
     `filled_entries` are the entries of lists whose exits have not joined the queue yet, in the order of their filling.
     `sequence` is the symbol's last event's, `told` what was told last in the auction that is under way.
     `phase` is the local second at which the current phase began. No batch is left up to the log time `stepped_until`.
+    `had_work`: while steps run, whether an uncross had something to do after the last entry, or after its own step.
     """
 
     instrument: Instrument
@@ -257,6 +258,7 @@ class NaiveBook:
     schedule: Schedule = NO_SCHEDULE
     phase: int = 0
     stepped_until: int = 0
+    had_work: bool = False
     volatile_since: int | None = None
     is_halted_in_volatility: bool = False
     is_behind: bool = False

@@ -78,7 +78,7 @@ def _steps_of(book: NaiveBook) -> list[tuple[int, StepKind]]:
     if schedule.phases is not None:
         times[StepKind.PHASE] = calendar.reached_at(schedule, calendar.phase_after(schedule, book.phase))
         every_s = calendar.phase_at(schedule, book.phase).every_s
-        if every_s is not None and book.status is TradingStatus.AUCTION and has_work(book):
+        if every_s is not None and book.status is TradingStatus.AUCTION and (book.had_work or has_work(book)):
             times[StepKind.BATCH] = calendar.batch_after(schedule, every_s, book.stepped_until)
     return [(time, step) for step, time in times.items() if time is not None]
 
@@ -106,6 +106,12 @@ def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
                 uncross(records, book)
             set_status(records, book, TradingStatus.ENDED, Reason.SCHEDULE)
     run_queue(records, book)
+    note_work(book)
+
+
+def note_work(book: NaiveBook) -> None:
+    """Its next batch stays a step, even if these orders expire before (rule 45)."""
+    book.had_work = book.status is TradingStatus.AUCTION and has_work(book)
 
 
 def _begin_phase(records: NaiveRecords, book: NaiveBook) -> None:

@@ -35,7 +35,7 @@ from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.cluster.replication.membership import decode_voters, is_majority
 from raftbook.cluster.replication.network.binding import decode_cluster_id
-from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, Message
+from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, Message, TimeoutNow
 from raftbook.engine.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.trials.simulation.world.machine import MAX_CLOCK_ERROR_NS, Machine
@@ -81,6 +81,8 @@ class Invariants:
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
         self._highest_term = 0
+        self._handed_over: set[tuple[str, int]] = set()
+        """(node, term): a leader has asked the node to begin this term."""
         self._committed_index = 0
         """The highest of which a leader has said that it is committed."""
         self._clocks_are_outvoted = False
@@ -170,8 +172,7 @@ class Invariants:
         if raft.term > self._highest_term:
             self._highest_term = raft.term
             # A leader may give its leadership to any follower, also to one that has lost the others.
-            reached = self._cluster.network.reaching(name)
-            if self._is_alone(node) and not any(self._cluster.nodes[peer].leads for peer in reached):
+            if self._is_alone(node) and (name, raft.term) not in self._handed_over:
                 raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
 
     def _voters_changed(self, node: Machine, before: ListedVoters, now: ListedVoters) -> None:
@@ -187,8 +188,10 @@ class Invariants:
             require(has_committed, f"{what}, before it has committed an entry of term {term}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
-        """It may tell others what is committed."""
-        if isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
+        """It may tell others what is committed, or hand over."""
+        if isinstance(message, TimeoutNow):
+            self._handed_over.add((peer, message.term + 1))
+        elif isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:
                 last = message.previous_index + len(message.entries)
