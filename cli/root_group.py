@@ -254,7 +254,7 @@ class RootGroup(Group):
     ) -> Any:
         """Runs the command in `args` and exits with its code. Returns the code instead if `standalone_mode` is off."""
         write_in_any_locale()
-        if args is None:  # The process is ours, and not that of a program that calls a command.
+        if args is None:  # raftbook was started from a shell, and not called by another program.
             # Before it ends, Python would search all modules for garbage. That is a fifth of a short command's time.
             atexit.register(gc.freeze)
         try:
