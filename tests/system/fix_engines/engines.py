@@ -29,7 +29,7 @@ from tests.system.clients import POLL_S
 from tests.system.fix_engines.installation import DICTIONARY, HERE, NODE_MODULES, QUICKFIX
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
-LINES_SHOWN: Final = 30
+LINES_SHOWN: Final = 60
 
 
 class Engine(ABC):
@@ -49,16 +49,19 @@ class Engine(ABC):
         """Of both sides."""
         return [line for line in self.lines if has(line, "35=3") or has(line, "35=j")]
 
-    async def expect(self, wanted: str, since: int = 0) -> str:
-        """Waits for a line with these fields, from the line `since` on."""
+    async def expect(self, wanted: str, since: int = 0, *, unless: str | None = None) -> str:
+        """Waits for a line with these fields, or for the line `unless`, from the line `since` on."""
         deadline = asyncio.get_running_loop().time() + DEADLINE_S
-        while not (found := [line for line in self.lines[since:] if has(line, wanted)]):
+        while not (found := [line for line in self.lines[since:] if has(line, wanted) or line == unless]):
             if self._reading.done():
                 self._reading.result()
             may_come = not self._reading.done() and asyncio.get_running_loop().time() < deadline
-            assert may_come, "\n".join([f"{wanted} did not come after:", *self.lines[-LINES_SHOWN:]])
+            assert may_come, "\n".join([f"{wanted} did not come after:", *self._last_lines()])
             await asyncio.sleep(POLL_S)
         return found[0]
+
+    def _last_lines(self) -> list[str]:
+        return [line for line in self.lines if not has(line, "35=0")][-LINES_SHOWN:]
 
     async def ask(self, request: str, *answers: str) -> None:
         since = len(self.lines)
@@ -68,8 +71,12 @@ class Engine(ABC):
 
     async def catch_up(self) -> None:
         """Waits for the reports that its node knows. The answer to a question follows them."""
-        name = f"caught-up-{len(self.lines)}"
-        await self.ask(f"35=H|11={name}|55=ACME|54=1", f"150=I|11={name}")
+        while True:
+            since = len(self.lines)
+            self.send(f"35=H|11=caught-up-{since}|55=ACME|54=1")
+            # An answer is never resent, so it is lost with its connection.
+            if await self.expect(f"got|150=I|11=caught-up-{since}", since, unless="logon") != "logon":
+                return
 
 
 class Program(Engine):

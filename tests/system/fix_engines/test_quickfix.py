@@ -87,6 +87,19 @@ async def test_quickfix_sends_every_request_and_accepts_every_answer(cluster):
     assert market.rejects + copy.rejects + trader.rejects == []
 
 
+async def test_quickfix_gets_the_first_answer_after_both_sides_have_asked_for_a_resend(cluster):
+    await serve_fix(cluster)
+    async with quickfix(cluster, "alice@gaps") as trader:
+        await trader.ask(order("a", 5), "150=8|34=2")
+    (numbers,) = cluster.folder.glob("quickfix-alice@gaps-*/store/*.seqnums")
+    numbers.write_text(f"{4:010} : {2:010}")  # It has lost the report, and the node has lost its message 3.
+    async with quickfix(cluster, "alice@gaps") as trader:
+        await trader.expect("admin|35=2|34=4|7=3")
+        await trader.expect("got|150=8|34=2|43=Y")
+        await trader.ask("35=H|11=what|55=ACME|54=1", "150=I|11=what|34=5")
+        await trader.log_out()
+
+
 async def test_quickfix_gets_every_report_once_while_its_node_and_the_leader_are_killed(cluster):
     """`make fix-failover` does this for ten minutes."""
     ended = await failover.run(cluster, rounds=2, round_s=0.5, rate=10)

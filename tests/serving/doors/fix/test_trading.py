@@ -150,12 +150,12 @@ async def test_after_a_failure_each_report_comes_once_and_each_request_is_execut
         client = await log_on(venue, 5)
         await expect(client, "35=A", "35=2|7=4|16=0")
         client.send("35=2|7=2|16=0")
-        await expect(client, "150=0|43=Y", "150=5|11=b|43=Y", "150=F|43=Y", "35=4|36=7")
+        await expect(client, "150=0|43=Y", "150=5|11=b|43=Y", "150=F|43=Y", "35=4|36=6", "35=4|36=7")
         client.number = 3
         client.send(again("35=G|11=c|41=b|38=8"))
         client.number = 6
         await check(client, [], "150=5|11=c|38=8")
-        assert client.numbers == [5, 6, 2, 3, 4, 5, 7, 8]
+        assert client.numbers == [5, 6, 2, 3, 4, 5, 6, 7, 8]
         # The replace that has waited in the intake of the failed node does nothing.
         failing.node.connect()
         for node in (venue.node, failing.node) * 3:

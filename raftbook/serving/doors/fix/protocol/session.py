@@ -172,6 +172,8 @@ class Session:
         # Writing.
         self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
+        self._logon_number = 1
+        """That of the answer to the Logon."""
         self._reports_at_s = -inf
         # Silence.
         self._heartbeat_s = inf
@@ -251,6 +253,7 @@ class Session:
             (tags.RESET_SEQ_NUM_FLAG, "Y" if logon.has_reset_flag else None),
         )
         self._put_first(answer)
+        self._logon_number = numbering.next_outgoing
         self.next_incoming = expected
         if logon.number == expected:
             self.next_incoming += 1
@@ -359,7 +362,7 @@ class Session:
         self.backlog_bytes += len(message.body)
 
     def _resend_next(self) -> bytes:
-        """One report, or one gap fill for all up to the next report."""
+        """One report, or one gap fill."""
         first, stop = self._resend.start, self._resend.stop
         try:
             report = self._numbering.first_report(first, stop - 1)
@@ -370,13 +373,22 @@ class Session:
         if report is not None and report.number == first:
             kind, body, made_at_ns, after = report.kind, report.body, report.made_at_ns, first + 1
         else:
-            made_at_ns, after = self._now.wall_ns, stop if report is None else report.number
+            made_at_ns, after = self._now.wall_ns, self._end_of_fill(first, stop if report is None else report.number)
             kind, body = kinds.SEQUENCE_RESET, encoded(written([(tags.GAP_FILL_FLAG, "Y"), (tags.NEW_SEQ_NO, after)]))
         self._resend, self._reports_at_s = range(after, stop), -inf
         # Engines refuse an OrigSendingTime after the SendingTime, and log time may be ahead of this clock.
         first_time = time_text(min(made_at_ns, self._now.wall_ns))
         more_header = written([(tags.POSS_DUP_FLAG, "Y"), (tags.ORIG_SENDING_TIME, first_time)])
         return self._framed(first, kind, encoded(more_header) + body)
+
+    def _end_of_fill(self, first: int, stop: int) -> int:
+        """The Logon of a continued session ends a gap fill, and so does the next message, which may be a ResendRequest.
+
+        QuickFIX counts an early Logon when its turn comes, and then ignores the gap fill that begins with it. But it
+        does not count an early ResendRequest. It would see a new gap, and the fill of that would skip the next answer.
+        """
+        logon = self._logon_number
+        return min(stop, max(first, logon) + 1) if logon > 1 and first <= logon + 1 else stop
 
     def _framed(self, number: int, kind: str, body: bytes) -> bytes:
         return framed_bytes(self._with_header(number, kind, body))
