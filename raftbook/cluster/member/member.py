@@ -151,6 +151,7 @@ class Member:
         self._without_clock: set[str] = set()
         """Peers of an earlier release, which neither tell their wall clock nor understand ours."""
         self._last_snapshot_index = folder.state.index
+        self._highest_agreed_index = 0
         self.heard: dict[str, HeardReport] = {}
         """The last report of each peer, whether it is connected or not."""
         self.releases: dict[str, Release] = {node_id: settings.release}
@@ -522,6 +523,7 @@ class Member:
         self._tell_wall_clock(self._transport.connected)
         self._folder.wal.record_commit()
         self._compare_digests()
+        self._highest_agreed_index = max(self._highest_agreed_index, self.agreed_index)
         self._check_membership()
         reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
         self.proposer.review(has_learners=any(report.role == "learner" for report in reports))
@@ -669,6 +671,14 @@ class Member:
         is wrong must not make its state the truth.
         """
         return self.agreed_index >= index
+
+    def was_agreed(self, index: int) -> bool:
+        """As `may_adopt`, for a member that stops. It stays true when peers stop before this member.
+
+        They need not have confirmed the first entry of a new leader: it has no commands, so the digest stays.
+        """
+        agreed_index, digest = max(self._highest_agreed_index, self.agreed_index), self.state.digest_at(index)
+        return agreed_index >= index or (digest is not None and digest == self.state.digest_at(agreed_index))
 
     @property
     def agreed_index(self) -> int:

@@ -26,6 +26,7 @@ from raftbook.basics.file_names import HISTORY_FOLDER
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.member import REPORT_S, Member
+from raftbook.cluster.member.recent_results import decode_recent, encode_recent
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -49,7 +50,6 @@ from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.pulse import Pulse, milliseconds
-from raftbook.cluster.node.recent_results import decode_recent, encode_recent
 from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
 from raftbook.cluster.node.status import NodeStatus
 from raftbook.cluster.node.submissions import Submissions
@@ -294,7 +294,7 @@ class NodeService:
                 return "it was told again to stop"
             if not self._member.has_space_for_snapshots:
                 return "the log needs the disk space"
-            if not (self.cluster.reaches_majority or self._snapshots.was_agreed(index)):
+            if not (self.cluster.reaches_majority or self._member.was_agreed(index)):
                 return "too few voters are connected to confirm its state"
             if self.clock() >= deadline:
                 return "there was not enough time to write it, and for the peers and the history to confirm it"

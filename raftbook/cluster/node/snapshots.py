@@ -194,8 +194,6 @@ class NodeSnapshots:
     _installing: Installation | None = None
     _is_leaving: bool = False
     _stopped: bool = False
-    _agreed_index: int = 0
-    """The highest `agreed_index` that the member has had at a review."""
     _not_before: float = float("-inf")
     _written: SnapshotInfo | None = None
     """It is in place, and not told yet."""
@@ -205,7 +203,6 @@ class NodeSnapshots:
 
         Raises StateDivergedError if the state contradicts itself.
         """
-        self._agreed_index = max(self._agreed_index, self.member.agreed_index)
         if self._is_leaving:
             return
         try:
@@ -241,31 +238,18 @@ class NodeSnapshots:
     async def _write_last(
         self, point: tuple[int, int], encode_recent: Callable[[], bytes], why_not: Callable[[], str | None]
     ) -> str | None:
-        self.writer.start(*point, self.member.encode_state, encode_recent)
-        while (info := self.writer.poll(lambda index: self.was_agreed(index) and self.is_in_history(index))) is None:
+        member = self.member
+        self.writer.start(*point, member.encode_state, encode_recent)
+        while (info := self.writer.poll(lambda index: member.was_agreed(index) and self.is_in_history(index))) is None:
             if (reason := why_not()) is not None:
                 return reason
             if not self.writer.is_busy:
                 return "the log needed the disk space"
             await asyncio.sleep(_LEAVE_INTERVAL_S)
-        self._remove_superseded(besides=self._beginning_of_log())
+        self._remove_superseded(member.status.base_index)
         self._written = info
         self.tell()
         return None
-
-    def _beginning_of_log(self) -> tuple[int, int] | None:
-        """The oldest snapshot from which `log replay` can start. None if it needs none."""
-        base_index = self.member.status.base_index
-        return next((one for one in self.writer.store.indexes() if 0 < base_index <= one[0]), None)
-
-    def was_agreed(self, index: int) -> bool:
-        """Whether a majority has had this node's digest at `index`. It stays true when peers stop before this node.
-
-        They need not have confirmed the first entry of a new leader: it has no commands, so the digest stays.
-        """
-        agreed_index, state = max(self._agreed_index, self.member.agreed_index), self.member.state
-        digest = state.digest_at(index)
-        return agreed_index >= index or (digest is not None and digest == state.digest_at(agreed_index))
 
     def tell(self) -> None:
         """One that has been written, a turn of the timer later, so that the longest stall is that of the whole."""
@@ -312,8 +296,8 @@ class NodeSnapshots:
         else:
             raise failure
 
-    def _remove_superseded(self, besides: tuple[int, int] | None = None) -> None:
-        superseded = [one for one in self.writer.store.superseded() if one != besides]
+    def _remove_superseded(self, log_base_index: int = 0) -> None:
+        superseded = self.writer.store.superseded(log_base_index)
         self.log_writer.call(lambda: self.writer.store.remove(superseded))
 
     def stop(self) -> None:

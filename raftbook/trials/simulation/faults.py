@@ -76,6 +76,7 @@ class Nemesis:
             "calm": Fault(3, self._calm, always=True),
             "rest": Fault(8, lambda: None, always=True),
             "kill": Fault(3, at_process(lambda node: self._stop(node, node.kill, 0.5))),
+            "stop": Fault(3, self._stop_cleanly),
             "crash point": Fault(6, at_process(self._crash_point)),
             "lose power": Fault(3, at_process(lambda node: self._stop(node, node.lose_power, 0.3))),
             "lose all power": Fault(1, self._lose_all_power),
@@ -133,7 +134,7 @@ class Nemesis:
             node.disk.capacity_bytes = None
             node.disk.error_after.clear()
             node.resume()
-            if node.is_running and (node in self._rotten or node.newest_level < NEWEST_LEVEL):
+            if node.is_running and (node in self._rotten or node.is_stopping or node.newest_level < NEWEST_LEVEL):
                 node.kill()
             node.newest_level = NEWEST_LEVEL
             if node.is_running:
@@ -271,6 +272,15 @@ class Nemesis:
         how()
         if self._random.random() < returning_share:
             self.bring_back(node)
+
+    def _stop_cleanly(self) -> bool:
+        """SIGTERM for one node, or for all. The machine may lose power right after the process has ended."""
+        nodes = [node for node in self._awake() if not node.is_stopping]
+        if nodes and self._random.random() < 0.5:
+            nodes = [self._random.choice(nodes)]
+        for node in nodes:
+            node.stop(then=partial(self._later, 0.0, partial(self._restart, node)))
+        return bool(nodes)
 
     def _stop_somehow(self, node: SimulatedNode) -> None:
         if node.is_running:

@@ -11,6 +11,8 @@ from raftbook.vocabulary.types import EventKind, Reason
 
 RECOVERIES: Final = (
     "a node starts from its snapshot",
+    "a node that stops leaves a snapshot",
+    "a node starts with its recent results",
     "a node takes the snapshot of a peer",
     "a node is rebuilt",
     "another leader is elected",

@@ -180,7 +180,7 @@ async def test_it_counts_only_if_a_majority_had_the_same_state(tmp_path, peer):
 
     if peer == "has agreed and is gone":
         service.on_message("n2", report)
-        service._snapshots.review()
+        service._member.report()
         service.on_message("n2", AppendEntries(2, 1, 1, 2, ((2, b"\x01"),)))  # As after a handover.
         await until(lambda: service.state.index == 2)
         lose_peer()

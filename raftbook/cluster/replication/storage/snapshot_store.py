@@ -146,9 +146,15 @@ class SnapshotStore(SnapshotFiles):
             self._latest = info
         return info
 
-    def superseded(self) -> list[tuple[int, int]]:
-        """(index, term) of those older than the newest two. They are not read any more, and may be removed."""
-        return self._accepted()[:-_KEPT]
+    def superseded(self, log_base_index: int = 0) -> list[tuple[int, int]]:
+        """(index, term) of those older than the newest two. They are not read any more, and may be removed.
+
+        If the log is not compacted now, give its `log_base_index`. Then the oldest one that it continues stays, since
+        `log replay` starts there.
+        """
+        accepted = self._accepted()
+        beginning = next((one for one in accepted if 0 < log_base_index <= one[0]), None)
+        return [one for one in accepted[:-_KEPT] if one != beginning]
 
     def remove(self, snapshots: list[tuple[int, int]]) -> None:
         """Removes those of these, which are superseded, that are still there: it may have been asked for twice.

@@ -12,11 +12,12 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftbook.cluster.member.member import REPORT_S, Member
+from raftbook.cluster.member.recent_results import decode_recent
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import Hello, Message, Release
 from raftbook.engine.exchange import Exchange
-from raftbook.errors import ProtocolError, RaftbookError, StorageError
+from raftbook.errors import ProtocolError, RaftbookError, SnapshotError, StorageError
 from raftbook.records.feed import Feed
 from raftbook.trials.simulation.world.disk import PowerLossError
 from raftbook.trials.simulation.world.invariants import Invariants
@@ -86,6 +87,10 @@ class SimulatedNode(Machine):
         )
         if cluster.settings.has_feeds:
             self.feed = Feed(self.state.exchange, self.state.index, events_kept=FEED_EVENTS)
+            with contextlib.suppress(SnapshotError):  # A bit has flipped.
+                if (recent := self._folder.snapshots.load_recent()) is not None:
+                    self.feed.remember(decode_recent(recent, self.state))
+                    self.checks.recoveries["a node starts with its recent results"] += 1
         self.raft, self.intake = self.member.raft, self.member.intake
         self.raft.electorate.observers = cluster.nodes.keys()
         self._writers = SimulatedWriters(self, self.checks, self.member, self._folder, cluster.settings, self._random)
@@ -255,6 +260,12 @@ class SimulatedNode(Machine):
         """As on SIGTERM, before the process ends."""
         self.member.hand_over()
         self.schedule_step()
+
+    def stop(self, then: Callable[[], None]) -> None:
+        """SIGTERM: it hands over, and leaves a snapshot. `then` must end the process."""
+        self.is_stopping = True
+        self.run(self.hand_over)
+        self.later(self._random.uniform(0.0, 0.2), lambda: self._writers.leave_snapshot(then))
 
     def on_connected(self, peer: str, hello: Hello) -> None:
         self.note(f"connected to {peer}, fresh {hello.fresh}")

@@ -12,6 +12,7 @@ from random import Random
 from typing import Final, Self
 
 from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.recent_results import encode_recent
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.membership import Voters
 from raftbook.cluster.replication.network.messages import Message
@@ -33,6 +34,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 BEAT_S: Final = 0.01
 """As the pulse of a node."""
+LEAVE_TIMEOUT_S: Final = 1.0
 
 
 class ProcessKilledError(Exception):
@@ -168,6 +170,7 @@ class SimulatedWriters:
     _is_beating: bool = False
     _snapshot_under_way: tuple[int, int] | None = None
     _snapshot_is_written: bool = False
+    _is_leaving: bool = False
     _installing: Installation | None = None
 
     # The log.
@@ -270,7 +273,7 @@ class SimulatedWriters:
     def take_snapshot(self) -> None:
         """The state of now, written a little later."""
         point = self._member.snapshot_point()
-        if self._snapshot_under_way is not None or point is None:
+        if self._snapshot_under_way is not None or point is None or self._is_leaving:
             return
         body = self._member.encode_state()
         self._snapshot_under_way = point
@@ -278,19 +281,25 @@ class SimulatedWriters:
         self._node.later(self._random.uniform(0.01, 0.2), lambda: self._write_snapshot(*point, body))
 
     def _write_snapshot(self, index: int, term: int, body: bytes) -> None:
-        if not self._member.has_space_for_snapshots:
-            self._snapshot_under_way = None
-            return
-        try:
-            self._folder.snapshots.write(index, term, body)
-        except StorageError as error:
-            # The child failed; the node goes on and tries again, as long as its own writes succeed.
-            self._node.note(f"could not write a snapshot: {error.code}")
-            self._folder.snapshots.drop_unfinished(index, term, os.getpid())
+        if self._is_leaving or not self._write_as_child(index, term, body):
             self._snapshot_under_way = None
             return
         self._snapshot_is_written = True
         self._adopt_snapshot()
+
+    def _write_as_child(self, index: int, term: int, body: bytes, recent: bytes | None = None) -> bool:
+        """Returns whether it has written all. If not, the node goes on, as long as its own writes succeed."""
+        if not self._member.has_space_for_snapshots:
+            return False
+        try:
+            self._folder.snapshots.write(index, term, body)
+            if recent is not None:
+                self._folder.snapshots.write_recent(index, term, recent)
+        except StorageError as error:
+            self._node.note(f"could not write a snapshot: {error.code}")
+            self._folder.snapshots.drop_unfinished(index, term, os.getpid())
+            return False
+        return True
 
     def _adopt_snapshot(self) -> None:
         assert self._snapshot_under_way is not None
@@ -299,6 +308,32 @@ class SimulatedWriters:
             self._snapshot_under_way = None
             self._folder.snapshots.adopt(index, term)
             self.compact(self._member.snapshot_written(index))
+
+    def leave_snapshot(self, then: Callable[[], None]) -> None:
+        """The last one of a node that stops, in place of any that is under way. It may be given up."""
+        node, member, snapshots = self._node, self._member, self._folder.snapshots
+        point = member.snapshot_due_at_stop()
+        if point is None:
+            then()
+            return
+        self._is_leaving, self._snapshot_under_way = True, None
+        body, deadline = member.encode_state(), node.clock() + LEAVE_TIMEOUT_S
+        recent = None if node.feed is None else encode_recent(node.state, node.feed.past(), ())
+
+        def write() -> None:
+            (accept if self._write_as_child(*point, body, recent) else then)()
+
+        def accept() -> None:
+            if member.was_agreed(point[0]):
+                snapshots.accept(*point)
+                snapshots.remove(snapshots.superseded(member.status.base_index))
+                self._checks.recoveries["a node that stops leaves a snapshot"] += 1
+            elif node.clock() < deadline:
+                node.later(BEAT_S, accept)
+                return
+            then()
+
+        node.later(self._random.uniform(0.01, 0.2), write)
 
     # Snapshots of peers.
 

@@ -29,7 +29,7 @@ class ClusterSettings(NamedTuple):
     snapshot_entries: int = 10**9
     retain_entries: int = 5
     snapshot_log_bytes: int = 1 << 50
-    stop_snapshot_log_bytes: int = 1 << 50
+    stop_snapshot_log_bytes: int = 0
     retain_log_bytes: int = 1 << 50
     timers_late_s: float = 0.01
     """Timers come late by up to so much."""

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftbook.cluster.node.recent_results import VERSION, decode_recent, encode_recent
+from raftbook.cluster.member.recent_results import VERSION, decode_recent, encode_recent
 from raftbook.engine import Entry, Run
 from raftbook.records.feed import Feed
 from raftbook.state_machine import StateMachine
