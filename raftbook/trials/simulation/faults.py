@@ -274,12 +274,13 @@ class Nemesis:
             self.bring_back(node)
 
     def _stop_cleanly(self) -> bool:
-        """SIGTERM for one node, or for all. The machine may lose power right after the process has ended."""
+        """SIGTERM for one node, or for all. After its last snapshot, a node is killed or loses power."""
         nodes = [node for node in self._awake() if not node.is_stopping]
         if nodes and self._random.random() < 0.5:
             nodes = [self._random.choice(nodes)]
         for node in nodes:
-            node.stop(then=partial(self._later, 0.0, partial(self._restart, node)))
+            end = partial(self._stop, node, partial(self._stop_somehow, node), 0.7)
+            node.stop(then=partial(self._later, 0.0, end))
         return bool(nodes)
 
     def _stop_somehow(self, node: SimulatedNode) -> None:

@@ -325,9 +325,9 @@ class SimulatedWriters:
 
         def accept() -> None:
             if member.was_agreed(point[0]):
-                snapshots.accept(*point)
+                is_newest = snapshots.accept(*point).index == point[0]
                 snapshots.remove(snapshots.superseded(member.status.base_index))
-                self._checks.recoveries["a node that stops leaves a snapshot"] += 1
+                self._checks.recoveries["a node that stops leaves a snapshot"] += is_newest
             elif node.clock() < deadline:
                 node.later(BEAT_S, accept)
                 return

@@ -382,13 +382,13 @@ class Session:
         return self._framed(first, kind, encoded(more_header) + body)
 
     def _end_of_fill(self, first: int, stop: int) -> int:
-        """The Logon of a continued session ends a gap fill, and so does the next message, which may be a ResendRequest.
+        """The Logon of a continued session ends a gap fill, since a ResendRequest may follow it.
 
         QuickFIX counts an early Logon when its turn comes, and then ignores the gap fill that begins with it. But it
         does not count an early ResendRequest. It would see a new gap, and the fill of that would skip the next answer.
         """
         logon = self._logon_number
-        return min(stop, max(first, logon) + 1) if logon > 1 and first <= logon + 1 else stop
+        return min(stop, logon + 1) if logon > 1 and first <= logon else stop
 
     def _framed(self, number: int, kind: str, body: bytes) -> bytes:
         return framed_bytes(self._with_header(number, kind, body))
