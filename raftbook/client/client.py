@@ -89,6 +89,8 @@ if TYPE_CHECKING:
 
 READ_WAIT_S: Final = 5.0
 """How long a node waits until it has applied the log up to the index that a read asks for."""
+DIGEST_WAIT_S: Final = 60.0
+"""How long a node works on the digest of its state."""
 COMPARE_TIMEOUT_S: Final = 600.0
 """An instance reads its whole record to compare a checkpoint."""
 ORDERS_PER_PAGE: Final = 10_000
@@ -916,7 +918,8 @@ class RaftbookClient:
         `digest_at` adds the chain digest at that log index, `state_digest` the digest of the whole state.
         """
         parameters = given(digest_at=_text(digest_at), state_digest="true" if state_digest else None)
-        return cast("Node", document_of(await self.get("/v1/node", parameters)))
+        wait_s = DIGEST_WAIT_S if state_digest else 0.0
+        return cast("Node", document_of(await self.get("/v1/node", parameters, wait_s=wait_s)))
 
     async def verify(self) -> Verification:
         """Checks that all nodes hold the same state and the same history, up to one log index."""

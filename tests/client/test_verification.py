@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import httpx
 import pytest
 from msgspec.structs import replace
@@ -61,6 +63,21 @@ async def test_nodes_that_agree_are_found_to_agree(three_nodes):
     assert [node.node_id for node in result.nodes] == ["n1", "n2", "n3"]
     assert (result.odd, result.missing) == ((), ())
     assert result.nodes[0].state_digest == result.nodes[2].state_digest != result.nodes[1].state_digest
+
+
+async def test_a_large_state_is_compared_although_its_digest_takes_longer_than_the_timeout(three_nodes, monkeypatch):
+    url, services = three_nodes
+    state_digest = type(services[0]).state_digest
+
+    async def slow_digest(service):
+        await asyncio.sleep(30)
+        return await state_digest(service)
+
+    monkeypatch.setattr(type(services[0]), "state_digest", slow_digest)
+    async with RaftbookClient(url, timeout_s=10) as client:
+        result = await client.verify()
+
+    assert (result.agree, result.missing) == (True, ())
 
 
 async def test_the_node_that_differs_is_named(three_nodes):
