@@ -341,7 +341,7 @@ def _figures(result: Result) -> dict[str, float]:
         syncs, entries = leader["log_sync_seconds_count"], leader["entry_submissions_count"]
         log_bytes = sum(size for name, size in leader.items() if name.startswith("log-"))
         figures |= {
-            "log_bytes_per_order": round(log_bytes / orders),
+            "log_bytes_per_order": round(log_bytes / max(1, leader["entry_submissions_sum"])),
             "fsyncs_per_s": round(syncs / leader["at_s"]),
             "fsync_mean_ms": milliseconds(leader["log_sync_seconds_sum"] / max(1, syncs)),
             "orders_per_entry": round(leader["entry_submissions_sum"] / max(1, entries), 1),

@@ -11,11 +11,13 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from itertools import pairwise
+from math import inf
 from operator import sub
 from statistics import mean, stdev
 from typing import Any, Final
 
 from raftbook.basics.child_processes import module_command
+from raftbook.client import RaftbookClient
 from raftbook.vocabulary.types import Side
 from raftbook_bench.kit.load import Load, accounts_of, run_load, usage_of
 from raftbook_bench.kit.measurement import (
@@ -129,12 +131,17 @@ async def measure_following(bench: Bench, *, has_cost: bool = True) -> list[Meas
                 bench.announce(STEPS[1])
                 targets, seen, times_s = [(leader.address, SYMBOL)], count, []
                 load = asyncio.create_task(run_load(bench, STEADY, targets))
-                while not load.done():
+                last, give_up_at = inf, inf
+                while seen < last:
+                    if load.done() and last == inf:
+                        await load
+                        last, give_up_at = await _last_trade_id(leader), time.monotonic() + DEADLINE_S
+                    if time.monotonic() > give_up_at:
+                        raise BenchmarkFailedError(f"the follower does not go on: {log.read_text()}")
                     await asyncio.sleep(_POLL_S)
                     new = ask(f"SELECT trade_id, timestamp_ns FROM trades WHERE trade_id > {seen}")  # noqa: S608
                     times_s += [(time.time_ns() - time_ns) / 1e9 for _, time_ns in new]
                     seen += len(new)
-                await load
                 how = f"from a trade's log time until a reader sees it {into.replace('into', 'in')}"
                 lag = Measurement(STEPS[1], how, percentiles(times_s), times_s=times_s)
 
@@ -143,6 +150,11 @@ async def measure_following(bench: Bench, *, has_cost: bool = True) -> list[Meas
                     bench.announce(STEPS[2])
                     measured.append(await _cost(bench, leader, follower, ask, into))
     return measured
+
+
+async def _last_trade_id(node: Node) -> int:
+    async with RaftbookClient(f"http://{node.address}") as client:
+        return (await client.trades(SYMBOL, limit=1))[0]["trade_id"]
 
 
 async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
