@@ -39,7 +39,7 @@ def test_a_lost_update_leaves_no_wrong_book(bot, raftbook_sandbox):
 
 
 def test_an_order_that_is_not_found_yet_is_not_placed_twice(bot, raftbook_sandbox):
-    raftbook_sandbox.fail("lagging_reads", seconds=1)
+    raftbook_sandbox.fail("lagging_reads", seconds=4)
     bot.keep_bid("50000")
     assert len(raftbook_sandbox.client().orders(account="bot")) == 1
 

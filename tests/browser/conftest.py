@@ -77,8 +77,7 @@ async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Sys
     folder = tmp_path_factory.mktemp("browser")
     money = {"assets": ASSETS, "deposits": DEPOSITS}
     with SystemCluster(folder, proxied=True, instruments=INSTRUMENTS, limits=limits, **money) as cluster:
-        cluster.start()
-        await cluster.wait_for_leader(deadline_s=60)
+        await cluster.start_and_elect()
         yield cluster
 
 

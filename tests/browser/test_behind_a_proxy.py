@@ -37,8 +37,7 @@ async def test_the_page_trades_through_the_proxy_and_outlives_the_node_behind_it
             origin = f"https://{NAME}:{port}"
             security = SecurityConfig(trusted_proxies=("127.0.0.1",), allowed_origins=(origin,))
             cluster.config = msgspec.structs.replace(cluster.config, security=security)
-            cluster.start()
-            await cluster.wait_for_leader(deadline_s=60)
+            await cluster.start_and_elect()
             context = await browser.new_context(ignore_https_errors=True)
             context.set_default_timeout(PATIENCE_MS)
             try:

@@ -49,9 +49,8 @@ async def guarded_cluster(folder: Path, node_count: int) -> AsyncIterator[Prepar
     market = {"assets": ASSETS, "instruments": INSTRUMENTS}
     with PreparedCluster(folder, node_count=node_count, limits=limits, **market) as cluster:
         cluster.config = msgspec.structs.replace(cluster.config, security=SecurityConfig(require_keys=True), keys=keys)
-        cluster.start()
         cluster.read_key = format_key(KEYS["watcher"])
-        await cluster.wait_for_leader(deadline_s=60)
+        await cluster.start_and_elect()
         yield cluster
 
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from playwright.async_api import Locator, Page
 
     from raftbook.trials.processes.local_cluster import LocalCluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
@@ -416,9 +417,13 @@ async def test_dark_and_light_follow_the_system_until_switched_and_both_can_be_r
 
 async def test_the_cluster_is_shown_live_and_the_page_moves_when_told(pages: Pages, cluster):
     page = await pages.open("n1", account="operator")
-    leader = await cluster.wait_for_leader(deadline_s=30)
     await expect(page.locator("#node-rows tr")).to_have_count(3)
-    await expect(page.locator(f"tr[data-node={leader}] .role")).to_have_text("leader")
+
+    async def shows_the_leader() -> bool:
+        leader = await cluster.wait_for_leader(deadline_s=30)
+        return await page.locator(f"tr[data-node={leader}] .role").text_content() == "leader"
+
+    await until(shows_the_leader, deadline_s=60)
     await expect(page.locator("#agreement-text")).to_contain_text("3 of 3 nodes agree")
     await expect(page.locator(".sandbox-panel")).to_be_hidden()  # A question to /sandbox would be a complaint.
     await page.locator("tr[data-node=n3] .use-node").click()

@@ -33,6 +33,6 @@ def raftbook():
 def cluster(tmp_path_factory):
     """Three nodes with a leader; shared by the tests of a module, so each uses an account or a symbol of its own."""
     with PreparedCluster(tmp_path_factory.mktemp("cluster"), limits=SMALL_RESERVE) as running:
-        running.start()
-        asyncio.run(running.wait_for_leader(deadline_s=60))
+        running.keep_leaders()
+        asyncio.run(running.start_and_elect())
         yield running

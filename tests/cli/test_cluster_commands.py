@@ -131,7 +131,7 @@ class TestOneOrder:
         async def submit_for_a_moment():
             async with RaftbookClient(cluster.url("n1")) as client:
                 order = {"op": "new", "symbol": "ACME", "account": "times", "client_order_id": "t1", "side": "buy"}
-                soon = time.time_ns() + 2_000_000_000
+                soon = time.time_ns() + 4_000_000_000
                 return await client.submit(order | {"price": "10.25", "quantity": "5", "expire_time": soon})
 
         assert asyncio.run(submit_for_a_moment())["order"]["status"] == "open"
@@ -374,8 +374,7 @@ def test_a_node_that_dies_under_a_file_leaves_no_doubt_where_to_go_on(raftbook, 
     file = tmp_path / "orders.jsonl"
     file.write_text(command_lines("dying", 20_000))
     with PreparedCluster(tmp_path / "cluster", limits=SMALL_RESERVE) as cluster:
-        cluster.start()
-        leader = asyncio.run(cluster.wait_for_leader(deadline_s=60))
+        leader = asyncio.run(cluster.start_and_elect())
         victim, survivor, _ = sorted(cluster.node_ids, key=lambda node_id: node_id == leader)
         process = subprocess.Popen(
             [sys.executable, "-m", "cli", "submit", "--file", str(file), "--url", cluster.url(victim)],
@@ -388,7 +387,7 @@ def test_a_node_that_dies_under_a_file_leaves_no_doubt_where_to_go_on(raftbook, 
         with process:
             reports = [process.stdout.readline() for _ in range(2_000)]
             cluster.kill(victim)
-            rest, stderr = process.communicate(timeout=60)
+            rest, stderr = process.stdout.read(), process.stderr.read()  # `communicate` would skip what is buffered.
         assert process.returncode == 3
         answered = [json.loads(line) for line in [*reports, *rest.splitlines()]]
         assert f"run the same command with --from-line {len(answered) + 1}" in stderr

@@ -277,7 +277,7 @@ def test_after_a_lost_answer_each_line_is_entered_once_however_it_is_sent_again(
         with process:
             reports = [process.stdout.readline() for _ in range(500)]
             cluster.kill("n1")
-            rest, stderr = process.communicate(timeout=60)
+            rest, stderr = process.stdout.read(), process.stderr.read()  # `communicate` would skip what is buffered.
         assert process.returncode == 3
         answered = len(reports) + len(rest.splitlines())
         *_, sentence = stderr.splitlines()

@@ -22,6 +22,8 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
+
 from raftbook.cluster.config import member_settings
 from raftbook.cluster.node import history_keeper
 from raftbook.records.history.worker import process as history_process
@@ -200,11 +202,43 @@ def run_prepared(
         return subprocess.CompletedProcess(arguments, code, stdout.read_text(), stderr.read_text())
 
 
+DEADLINE_S = 60.0
+"""For whatever must happen in the end. Generous, since the machine may be busy; passing it means that it never does."""
+
+
 class PreparedCluster(LocalCluster):
     """A LocalCluster whose nodes begin with their imports done."""
 
     module = peer_routes.__name__
     poll_interval_s = 0.05
+
+    def keep_leaders(self) -> None:
+        """Before the start: a leader that a busy machine holds up for two seconds is not replaced. A killed one is."""
+        patient = {"election_timeout_min_s": 2.0, "election_timeout_max_s": 2.4, "fallback_timeout_s": 4.0}
+        self.config = msgspec.structs.replace(self.config, raft=msgspec.structs.replace(self.config.raft, **patient))
+
+    async def start_and_elect(self) -> str:
+        """Starts all nodes. Returns the leader when all vote, are connected to each other, and have the instruments."""
+        self.start()
+        peers = len(self.node_ids) - 1
+
+        def founded_at(statuses):
+            if not all(one and one["ready"] and len(one["connected_peers"]) == peers for one in statuses.values()):
+                return None
+            if sorted(one["role"] for one in statuses.values()) != ["follower"] * peers + ["leader"]:
+                return None
+            return max(one["applied_index"] for one in statuses.values())  # A leader is ready after the founding.
+
+        awaited = "a leader, and ready followers that are connected to each other"
+        await self.wait_for_applied(await self.wait_until(founded_at, deadline_s=DEADLINE_S, awaited=awaited))
+        return await self.wait_for_leader(deadline_s=DEADLINE_S)
+
+    async def wait_for_applied(self, index: int, *node_ids: str) -> None:
+        def reached(statuses):
+            asked = [statuses[node_id] for node_id in node_ids or self.node_ids]
+            return all(status is not None and status["applied_index"] >= index for status in asked) or None
+
+        await self.wait_until(reached, deadline_s=DEADLINE_S, awaited=f"index {index} applied")
 
     def _spawn(self, arguments: list[str], environment: dict[str, str], log_path: Path):
         if "LD_PRELOAD" in environment:

@@ -56,7 +56,7 @@ class Clients:
 
     def connect_anew(self) -> None:
         """After a recovery: a client stays with the cluster whose id it has seen first."""
-        self._own = self._doors.push_async_exit(HttpDoor(self._cluster, self.ledger))
+        self._own = self._doors.push_async_exit(HttpDoor(self._cluster, self.ledger, timeout_s=DEADLINE_S))
 
     async def __aenter__(self) -> Self:
         return self

@@ -14,7 +14,7 @@ from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.trials.processes.local_cluster import ACME, free_ports
 from tests.support import peer_routes
-from tests.support.prepared_processes import PreparedCluster
+from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 from tests.support.tcp_proxy import TcpProxy
 
 if TYPE_CHECKING:
@@ -23,10 +23,6 @@ if TYPE_CHECKING:
 
     from raftbook.cluster.config.cluster import Config, SecurityConfig
     from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
-
-DEADLINE_S: Final = 60.0
-"""For whatever must happen in the end. Generous, since the machine may be busy; passing it means that it never does."""
-
 
 SMALL_RESERVE_BYTES: Final = 1 << 20
 """Each node takes it on its disk at once, and what is left of the tests stays there for a while."""
@@ -148,17 +144,6 @@ class SystemCluster(PreparedCluster):
 
     # ---------------------------------------------------------------- what is waited for
 
-    async def start_and_elect(self) -> str:
-        """Start all nodes; returns the leader when every node is a voter, so that a majority of them is enough."""
-        self.start()
-
-        def all_vote(statuses):
-            roles = [status["role"] for status in statuses.values() if status is not None]
-            return sorted(roles) == ["follower"] * (len(self.node_ids) - 1) + ["leader"] or None
-
-        await self.wait_until(all_vote, deadline_s=DEADLINE_S, awaited="a leader, and everybody else a follower")
-        return await self.wait_for_leader(deadline_s=DEADLINE_S)
-
     async def wait_for_leader_among(self, *node_ids: str) -> str:
         """A leader that a majority of all nodes name, and that is one of these."""
 
@@ -186,13 +171,6 @@ class SystemCluster(PreparedCluster):
             return status["role"] if status is not None and status["role"] in roles else None
 
         return await self.wait_until(found, deadline_s=DEADLINE_S, awaited=f"{node_id} as {' or '.join(roles)}")
-
-    async def wait_for_applied(self, index: int, *node_ids: str) -> None:
-        def reached(statuses):
-            asked = [statuses[node_id] for node_id in node_ids or self.node_ids]
-            return all(status is not None and status["applied_index"] >= index for status in asked) or None
-
-        await self.wait_until(reached, deadline_s=DEADLINE_S, awaited=f"index {index} applied")
 
     async def wait_for_rest(self) -> tuple[int, str]:
         """(index, digest) when all nodes stand at the same and no submission waits for its place any more."""

@@ -181,6 +181,7 @@ async def test_a_node_without_keys_is_kept_out_and_a_node_with_another_ranking_i
     cluster.node_environments["n3"] = {"RAFTBOOK_RANKING_ENABLED": "true"}
     cluster.start("n3")
     await cluster.wait_for_role("n3", "follower")
+    await cluster.wait_for_connections()
     difference = "[ranking] enabled is false at n1, n2 and true at n3"
     assert difference in operator("cluster", "status").stderr
     verified = operator("verify")

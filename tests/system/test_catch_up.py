@@ -48,7 +48,9 @@ async def test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_
             for round_number in range(1, 3):
                 await wait_for_base_index(cluster, "n2", 30 * round_number)
                 cluster.kill(*cluster.node_ids)
-                cluster.start()
+                cluster.start(WITNESS)  # If it came late, it would get a snapshot.
+                await cluster.wait_until(lambda found: found[WITNESS], deadline_s=DEADLINE_S, awaited="the witness")
+                cluster.start(*cluster.others(WITNESS))
                 await cluster.wait_for_leader(deadline_s=DEADLINE_S)
                 await clients.progress()
         logs = await check_against_logs(cluster, clients)
@@ -75,6 +77,7 @@ async def test_all_nodes_stop_under_load_and_start_from_the_snapshots_that_they_
 
 async def start_with_a_leader_that_compacts(cluster):
     """(leader, third node): the leader is not the witness."""
+    cluster.keep_leaders()
     leader = await cluster.start_and_elect()
     while leader == WITNESS:
         cluster.kill(WITNESS)

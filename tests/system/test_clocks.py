@@ -8,9 +8,11 @@ from typing import Final
 
 import pytest
 
+from tests.support.waiting import until
 from tests.system.chaos.injected_faults import InjectedFaults, build_library, compiler
 from tests.system.clients import Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
+from tests.system.system_cluster import DEADLINE_S
 
 pytestmark = pytest.mark.system
 
@@ -37,6 +39,8 @@ async def test_a_node_whose_clock_is_an_hour_ahead_takes_nobody_along(make_clust
             attempt = await clients.enter(node_id, cancel)
             assert attempt.report is not None
             assert attempt.report["status"] == "accepted", attempt.report
+        logs = [cluster.log_path(node_id) for node_id in cluster.node_ids]
+        await until(lambda: all("clock is wrong" in log.read_text() for log in logs), deadline_s=DEADLINE_S)
         for log in await check_against_logs(cluster, clients):
             assert abs(log.state.exchange.time - time.time_ns()) < HOUR_S * 10**9 / 2
     for node_id in cluster.node_ids:

@@ -6,8 +6,9 @@ import asyncio
 
 import pytest
 
+from raftbook.trials.processes.doors import HttpDoor
 from tests.support.waiting import until
-from tests.system.clients import Clients, new_order
+from tests.system.clients import PATIENT_WAIT_S, Clients, new_order
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
@@ -51,6 +52,13 @@ async def test_a_follower_the_leader_and_all_nodes_are_killed_or_paused_and_come
         await check_against_logs(cluster, clients)
 
 
+class PatientDoor(HttpDoor):
+    """A slow machine does not leave it in doubt."""
+
+    async def send(self, node_id, records, wait_s=PATIENT_WAIT_S):
+        return await super().send(node_id, records, wait_s)
+
+
 async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
     """No client is left in doubt by it: each attempt is answered for good, or was refused before anything was taken.
 
@@ -58,7 +66,7 @@ async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
     """
     cluster = make_cluster()
     await cluster.start_and_elect()
-    async with Clients(cluster) as clients:
+    async with Clients(cluster, door=PatientDoor) as clients:
         async with clients.trading():
             await clients.progress()
             for node_id in cluster.node_ids:

@@ -89,15 +89,17 @@ async def test_a_killed_leader_of_one_shard_loses_nothing_and_does_not_disturb_t
 
                 for number in range(20):
                     await asyncio.gather(enter(number, "ACME"), enter(number, "BETA"))
+                held, _ = south.others(leader)
+                south.pause(held)  # Without it, this shard cannot elect.
                 south.kill(leader)
                 in_doubt = [asyncio.create_task(enter(number, "BETA")) for number in range(20, 40)]
-                answered_meanwhile = 0
-                for number in range(20, 60):
+                await enter(20, "ACME")
+                assert not any(task.done() for task in in_doubt), "the other shard answers while this one has no leader"
+                south.resume(held)
+                for number in range(21, 60):
                     await enter(number, "ACME")
-                    answered_meanwhile += not any(task.done() for task in in_doubt)
                 await asyncio.gather(*in_doubt)
                 assert session.reconnections == 0, "the gateway hides the failover"
-            assert answered_meanwhile > 0, "the other shard answers while this one elects"
 
             books = {symbol: await client.book(symbol) for symbol in reports}
             assert [(books[symbol]["bids"], books[symbol]["asks"]) for symbol in books] == [([], []), ([], [])]

@@ -97,7 +97,9 @@ async def wait_for_word(clients: Clients, node_id: str, *full: str) -> None:
 
 
 async def statuses_of(cluster: SystemCluster) -> dict[str, Any]:
-    return await cluster.wait_until(lambda found: found, deadline_s=DEADLINE_S, awaited="statuses")
+    return await cluster.wait_until(
+        lambda found: found if all(found.values()) else None, deadline_s=DEADLINE_S, awaited="all statuses"
+    )
 
 
 async def last_index(cluster: SystemCluster, node_id: str) -> int:
@@ -125,6 +127,7 @@ async def test_a_follower_without_room_refuses_orders_also_when_it_is_killed_and
     make_cluster_with_disks,
 ):
     cluster, disks = make_cluster_with_disks()
+    cluster.keep_leaders()
     leader = await cluster.start_and_elect()
     follower, other = cluster.others(leader)
     order = new_order("alice", "once", "buy", "90.00")

@@ -12,7 +12,7 @@ import time
 import traceback
 from typing import TYPE_CHECKING
 
-from raftbook.trials.processes.doors import DOORS
+from raftbook.trials.processes.doors import DOORS, HttpDoor
 from tests.support.waiting import until
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.chaos_cluster import ChaosCluster
@@ -70,13 +70,6 @@ async def live(
     return outcome
 
 
-def _is_founded(statuses) -> bool | None:
-    """Until then, a node tells clients of Binance that the symbol is invalid. A leader is ready after the founding."""
-    if not all(status and status["ready"] for status in statuses.values()):
-        return None
-    return len({status["applied_index"] for status in statuses.values()}) == 1 or None
-
-
 async def _live(
     schedule: Schedule,
     cluster: ChaosCluster,
@@ -86,7 +79,6 @@ async def _live(
     sabotage: Callable[[ChaosCluster], Awaitable[None]] | None,
 ) -> None:
     leader = await cluster.start_and_elect()
-    await cluster.wait_until(_is_founded, deadline_s=DEADLINE_S, awaited="that all nodes have the instruments")
     async with Clients(cluster, count=max(voters) + 1, seed=schedule.seed, door=DOORS[outcome.door]) as clients:
         observer = Observer(leader)
         chaos = Chaos(cluster, observer, capabilities, outcome)
@@ -124,7 +116,7 @@ async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float 
             report = None
             while report is None:
                 assert time.monotonic() - began < bound_s, f"{node_id} executes nothing {bound_s:g} s after healing"
-                attempt = await clients.enter(node_id, order, wait_s=1.0)
+                (attempt,) = await door.send(node_id, [clients.record_of(order)], wait_s=1.0)
                 if attempt.outcome == "definite":
                     report = attempt.report
                 else:
@@ -134,7 +126,7 @@ async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float 
             # When log time jumps, with a leader whose clock is ahead, what was entered just before has expired.
             assert report["reason"] == "submission_expired", report
 
-    async with asyncio.TaskGroup() as probes:
+    async with HttpDoor(cluster, clients.ledger) as door, asyncio.TaskGroup() as probes:
         for node_id in cluster.node_ids:
             probes.create_task(execute_an_order(node_id))
     return time.monotonic() - began

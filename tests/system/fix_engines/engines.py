@@ -30,6 +30,9 @@ from tests.system.fix_engines.installation import DICTIONARY, HERE, NODE_MODULES
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 LINES_SHOWN: Final = 60
+MOST_LOGONS: Final = 5
+NEW_DAY_AT: Final = time.strftime("%H:%M:%S", time.gmtime(time.time() - 60))
+"""QuickFIX forgets its session then. With the manual's time, a run could meet that moment."""
 
 
 class Engine(ABC):
@@ -71,12 +74,13 @@ class Engine(ABC):
 
     async def catch_up(self) -> None:
         """Waits for the reports that its node knows. The answer to a question follows them."""
-        while True:
+        for _ in range(MOST_LOGONS):
             since = len(self.lines)
             self.send(f"35=H|11=caught-up-{since}|55=ACME|54=1")
             # An answer is never resent, so it is lost with its connection.
             if await self.expect(f"got|150=I|11=caught-up-{since}", since, unless="logon") != "logon":
                 return
+        raise AssertionError("\n".join(["it logs on again and again:", *self._last_lines()]))
 
 
 class Program(Engine):
@@ -120,6 +124,7 @@ def quickfix(cluster: SystemCluster, sender: str, target: str = "RAFTBOOK", **ch
     assert "UseDataDictionary=Y" in text
     text = re.sub(r"=910(\d)\n", lambda port: f"={cluster.config.fix_address(f'n{port[1]}').port}\n", text)
     changes |= {"SenderCompID": sender, "TargetCompID": target, "DataDictionary": str(DICTIONARY.path)}
+    changes |= {"StartTime": NEW_DAY_AT, "EndTime": NEW_DAY_AT}
     kept = [line for line in text.splitlines() if line.partition("=")[0] not in changes]
     folder = cluster.folder / f"quickfix-{sender}-{target}"
     folder.mkdir(exist_ok=True)

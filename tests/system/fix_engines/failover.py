@@ -145,13 +145,13 @@ async def _kill_nodes(cluster: SystemCluster, traders: Sequence[_Trader], rounds
     async def kill(*, its_node: bool, the_leader: bool) -> None:
         nonlocal kills
         await engine.catch_up()
-        leader, own = await cluster.wait_for_leader(deadline_s=DEADLINE_S), node_of_quickfix(cluster, engine)
-        victims, since = sorted({*[own] * its_node, *[leader] * the_leader}), len(engine.lines)
-        name = traders[0].sent
+        leader = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
+        name, since = traders[0].sent, len(engine.lines)
         for trader in traders:
             trader.send(BURST)
         await engine.expect(f"got|11={name}", since)
-        since = len(engine.lines)
+        own, since = node_of_quickfix(cluster, engine), len(engine.lines)
+        victims = sorted({*[own] * its_node, *[leader] * the_leader})
         cluster.kill(*victims)
         kills += len(victims)
         told = f"QuickFIX is at {own}, {leader} leads; killed {' and '.join(victims)}"
