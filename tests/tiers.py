@@ -2,7 +2,7 @@
 
 quick       `make test`            needs only Python, and never skips
 system      `make test-system`     needs processes, root, a browser or other programs
-campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing and benchmarks
+campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing, benchmarks and slow sweeps
 long        `make test-long`       more of the same, for which `.ci/run` has no time
 
 The nearest marker decides: that of the test, of its class, or of its file (`pytestmark`). A test without one is quick.

@@ -99,6 +99,7 @@ def test_twice_the_size_costs_no_more_than_twice_as_much(attack_of_size):
 
 @pytest.mark.parametrize("attack_of_size", FLAT, ids=name_of)
 @pytest.mark.interpreted
+@pytest.mark.campaign
 def test_what_only_waits_costs_nothing(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert large <= CONSTANT * small
@@ -146,6 +147,7 @@ def limit_order(client_order_id, side, price, quantity):
 
 @pytest.mark.parametrize("exchange_of_size", [one_of_everything, many_instruments])
 @pytest.mark.interpreted
+@pytest.mark.campaign
 def test_twice_the_state_costs_twice_as_much_to_save_and_to_restore(exchange_of_size):
     costs = []
     for size in (SIZE // 2, SIZE):

@@ -354,6 +354,7 @@ def test_both_make_the_same_corrections_and_pay_the_same_dividends():
 KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue)
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize(
     ("level", "names"), [("5", OF_LEVEL_5), (UPGRADE, OF_AN_UPGRADE), ("6", OF_LIMITS)], ids=["5", UPGRADE, "6"]
 )

@@ -89,6 +89,7 @@ def test_it_takes_what_the_general_decoder_takes(command, data):
     assert_read_as_decoded(mutated(data, encode_command(command)))
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize(
     "command",
     [ORDER, CancelOrder("alice", 300, None), ReplaceOrder("alice", None, "a1", Number(1, 0), None)],

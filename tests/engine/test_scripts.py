@@ -70,6 +70,7 @@ def without_details(execution):
     return execution.replaced(events=tuple(events))
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_the_oracle_answers_the_same(path: Path):
     """What is written in a script is then not only what the engine happened to answer when it was rewritten."""

@@ -125,6 +125,7 @@ def work_of_attack(name, requests, limits):
     return apply(blows) - apply([f"poor buy 1 ACME @ {MIDDLE} id=dear{n}" for n in range(len(blows))])
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("name", ATTACKS)
 def test_ten_times_as_many_requests_cause_no_more_work_than_their_own(name):
     """Without the limits, they do."""

@@ -152,6 +152,7 @@ def order(symbol, quantity, client_order_id="c1"):
     return OrderState(*names, *words, 10_050, quantity, 0, quantity, 0, OrderStatus.OPEN)
 
 
+@pytest.mark.campaign
 def test_equal_numbers_differ_in_instruments_with_other_decimals():
     """Also after so many orders that the text of the first is forgotten."""
     instruments = {"A": Instrument("A", 2, 0, 1, 1), "B": Instrument("B", 0, 3, 1, 1)}

@@ -39,6 +39,7 @@ def events():
     return found
 
 
+@pytest.mark.campaign
 def test_a_public_event_names_no_trader(events):
     for event, instruments in events:
         if is_public(event):

@@ -209,6 +209,7 @@ def live(seed: int) -> Counter[str]:
     return seen
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(LIVES))
 def test_subscribers_of_either_node_know_what_the_exchange_knows(seed: int):
     seen = live(seed)

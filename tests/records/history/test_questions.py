@@ -45,7 +45,7 @@ from tests.support.direct_history import answered, take_in
 MINUTE_NS = 60 * 10**9
 SMALL_BLOCK = 24
 
-pytestmark = pytest.mark.xdist_group("history")
+pytestmark = [pytest.mark.campaign, pytest.mark.xdist_group("history")]
 
 
 @pytest.fixture(autouse=True)
@@ -126,7 +126,7 @@ def fills_of(played, *, accounts=None, symbol=None, order_id=None):
     ]
 
 
-@pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.campaign), 7, 10_000])
+@pytest.mark.parametrize("limit", [1, 7, 10_000])
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_trades_and_fills_are_found_page_by_page(store, played, limit, newest_first):
     order = slice(None, None, -1 if newest_first else 1)

@@ -22,6 +22,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.campaign
 @given(st.lists(_VALUES, max_size=5))
 @example([[-33, -(2**15), -(2**31)], "x" * 32, "x" * 256, "x" * 2**16, b"x" * 256, b"x" * 2**16, [0] * 16, [0] * 2**16])
 def test_the_end_of_any_value_is_found(values):

@@ -10,6 +10,7 @@ from raftbook.trials.simulation.world.settings import ClusterSettings
 RAW_COMMAND = b"no command, and so refused by every node alike"
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("loses_power", [False, True])
 @pytest.mark.parametrize("kind", ["append", "apply", "create", "remove", "rename", "send", "sync", "sync_directory"])
 def test_a_process_that_is_killed_before_it_comes_back(kind, loses_power):

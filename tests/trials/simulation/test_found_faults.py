@@ -26,6 +26,7 @@ from tests.engine.exchanges import limit
 from tests.trials.simulation.markets import acme_cluster, execute
 
 
+@pytest.mark.campaign
 def test_a_leader_with_little_room_takes_a_flood_in_rounds():
     with acme_cluster(intake=IntakeLimits(peer_max_items=5)) as cluster:
         follower, _ = cluster.others(cluster.settle())

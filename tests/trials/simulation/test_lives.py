@@ -71,7 +71,6 @@ def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
     assert halts["wrong_cluster"] > 0, "no two clusters have met"
 
 
-@pytest.mark.quick
 def test_one_seed_is_one_story():
     assert live_with_accidents(7) == live_with_accidents(7)
     life = live(7, steps=STEPS)
