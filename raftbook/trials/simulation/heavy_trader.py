@@ -16,10 +16,10 @@ from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
 from raftbook.vocabulary.commands import AddInstrument, CancelAll, Command, NewOrder, RaiseLevel, SetAccountLimits
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 
 MOST_ENTRIES: Final = 40
-"""In a healthy cluster, a command of another account is executed within so many entries after its node has taken it."""
+"""In a healthy cluster, another account's command is executed within so many entries, once it can be at the leader."""
 MEAN_PAUSE_S: Final = 15.0
 """Between two piles, while faults happen."""
 
@@ -107,12 +107,21 @@ class HeavyTrader:
 
     def _trade_honestly(self, node: SimulatedNode, is_over: Callable[[], bool], waits: list[int]) -> None:
         """Enters one order after the other. They trade with each other, below the heavy trader's stops."""
-        last_index = max(member.journal.last_index for member in self._cluster.members)
+        cluster, last_index = self._cluster, MAX_INTEGER
+
+        def count_from_now() -> None:
+            nonlocal last_index
+            last_index = max(member.journal.last_index for member in cluster.members)
+
+        if node.leads:
+            count_from_now()
+        else:  # A lone voter with a fast disk commits dozens of entries while a message travels.
+            cluster.scheduler.after(cluster.settings.delay_s[1], count_from_now)
         side = self._random.choice(tuple(Side))
         order = self._order(f"honest-{side.label}", side, 1, _PRICE - 1)
 
         def executed(execution: Execution) -> None:
-            waits.append(execution.log_index - last_index)
+            waits.append(max(0, execution.log_index - last_index))
             if not is_over():
                 node.later(self._random.uniform(0.0, 0.01), partial(self._trade_honestly, node, is_over, waits))
 

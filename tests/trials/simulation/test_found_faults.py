@@ -9,6 +9,7 @@ import pytest
 from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import VoteRequest
+from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.log_segments import segment_name
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
@@ -121,6 +122,18 @@ def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members()
         assert not cluster.table
         assert HeavyTrader(cluster).contest() > 0
         assert stranger not in cluster.members
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_entries_that_a_lone_voter_commits_while_an_order_travels_are_no_unfairness(seed):
+    quick = {"sync_s": (0.0001, 0.0001), "sequencer": SequencerLimits(max_entry_commands=1)}
+    with acme_cluster(seed, member_count=1, founders=founders_of(1), delay_s=(0.003, 0.003), **quick) as cluster:
+        leader = cluster.settle()
+        execute(cluster, leader, add_node("n2"))
+        observer = cluster.add_node()
+        cluster.wait(lambda: observer.member.is_ready)
+        assert 0 < HeavyTrader(cluster).contest() < 20
 
 
 @pytest.mark.parametrize("was_copied", [True, False])
