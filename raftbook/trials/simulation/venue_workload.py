@@ -93,8 +93,10 @@ class VenueFlow(OrderFlow):
             yield self._schedule(symbol)
 
     def _settle(self, statuses: Mapping[str, TradingStatus]) -> Iterator[Command]:
-        """Flows may disagree about the result."""
+        """Flows may disagree about the result, and some enter one too early."""
         symbol = self._market.symbol
+        if self._random.random() < 0.2:
+            yield commands.Settle(symbol, Number(0, 0))
         yield commands.SetStatus(symbol, self._random.choice((TradingStatus.HALTED, TradingStatus.ENDED)))
         yield commands.Settle(symbol, Number(self._random.choice((FLOOR_TICKS, 0, 7, CAP_TICKS)), PRICE_DECIMALS))
         yield from self._add_contract(statuses)
