@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +19,8 @@ from raftbook.sandbox.link import Handlers, Link
 from raftbook.trials.processes.local_cluster import LOG_TAIL_LINES, NodeFailedError
 
 _MODULE: Final = "raftbook.sandbox.nodes.process"
+_LAST_ANSWER_S: Final = 5.0
+_POLL_S: Final = 0.02
 
 
 class Nodes:
@@ -57,6 +60,12 @@ class Nodes:
     def expect_end(self, node_id: str) -> None:
         self.serving.discard(node_id)
         self._links.pop(node_id, None)
+
+    async def await_end(self, node_id: str) -> None:
+        """Gives a node that kills itself the time to write its last answer."""
+        process, give_up_at = self._processes.get(node_id), time.monotonic() + _LAST_ANSWER_S
+        while process is not None and process.poll() is None and time.monotonic() < give_up_at:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
 
     def kill(self, node_id: str) -> None:
         """Kills the process of its history too."""

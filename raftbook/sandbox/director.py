@@ -256,10 +256,11 @@ class Director:
         raise NoQuorumError("the nodes have no leader that could be killed")
 
     async def _restart(self, node_id: str, down_s: float) -> None:
-        await asyncio.sleep(_TICK_S)  # It may still be writing its last answer.
+        returns_at = time.monotonic() + down_s
+        await self._nodes.await_end(node_id)
         self._nodes.kill(node_id)
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._returns_now.wait(), down_s - _TICK_S)
+            await asyncio.wait_for(self._returns_now.wait(), returns_at - time.monotonic())
         await self._nodes.start(node_id)
         await self._open(node_id, beginning=None)
         # A fault may have been added while the node opened its folder.
