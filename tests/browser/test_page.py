@@ -11,13 +11,13 @@ from playwright.async_api import expect
 from raftbook.client import RaftbookClient
 from raftbook.notary.receipts import check_receipt
 from tests.browser.conftest import DESK, PHONE, Pages
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     import httpx
     from playwright.async_api import Locator, Page
 
     from raftbook.trials.processes.local_cluster import LocalCluster
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

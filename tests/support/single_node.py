@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from raftbook.cluster.config.cluster import (
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
+from raftbook.trials.processes.local_cluster import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -28,12 +28,6 @@ if TYPE_CHECKING:
 _FAST_ELECTIONS = RaftConfig(
     heartbeat_s=0.005, election_timeout_min_s=0.02, election_timeout_max_s=0.03, founding_wait_s=0
 )
-
-
-def _free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def _is_open(service: NodeService) -> bool:
@@ -45,7 +39,8 @@ def _is_open(service: NodeService) -> bool:
 @asynccontextmanager
 async def single_node(data_dir: Path, *, keep_days: int = 0, **limits: int) -> AsyncIterator[NodeService]:
     """The service of a cluster of one, founded and ready; whatever would halt the process fails the test."""
-    node = NodeConfig(id="n1", peer_address=f"127.0.0.1:{_free_port()}", api_address=f"127.0.0.1:{_free_port()}")
+    peer_port, api_port = free_ports(2)
+    node = NodeConfig(id="n1", peer_address=f"127.0.0.1:{peer_port}", api_address=f"127.0.0.1:{api_port}")
     cluster = ClusterConfig(name="test", data_dir=str(data_dir), durability=Durability.OS)
     all_limits = LimitsConfig(**{"storage_reserve_bytes": 1 << 20, **limits})
     history = HistoryConfig(keep_days=keep_days)

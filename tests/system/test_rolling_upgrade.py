@@ -55,17 +55,19 @@ class UpgradedCluster(SystemCluster):
             )
 
     async def restart(self, node_id):
-        """As the page says: stop, start, and wait until it is ready."""
+        """As the page says: stop, start, and wait until it is back."""
         assert await self.terminate(node_id) == {node_id: 0}
         self.start(node_id)
         await self.wait_for_role(node_id, "follower", "leader")
+        await self.wait_for_connections()  # A node learns the releases of its peers from them.
 
 
 async def verification_of_all(client):
-    """On a busy machine, a node may answer too late to be compared."""
+    """A history may still be catching up."""
     async with asyncio.timeout(DEADLINE_S):
-        while (verification := await client.verify()).missing or verification.unfinished_histories:
+        while (verification := await client.verify()).unfinished_histories:
             assert not verification.odd, verification
+    assert not verification.missing, verification
     return verification
 
 

@@ -162,8 +162,8 @@ async def test_a_follower_without_room_refuses_orders_also_when_it_is_killed_and
             # An election is something that a node must write down, also when it has no room.
             cluster.kill(leader)
             cluster.start(leader)
-            leader = await cluster.wait_for_leader_among(*cluster.others(follower))
             await clients.progress()
+            leader = await cluster.wait_for_leader_among(*cluster.others(follower))
 
             disks.empty(follower)
             await wait_for_storage(cluster, follower, full=False)

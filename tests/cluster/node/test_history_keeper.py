@@ -176,8 +176,9 @@ async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp
         with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as other:
             other.execute("BEGIN IMMEDIATE")
             await trade(service, 1, 3)
+            await until(lambda: service.history.fault)
             with pytest.raises(NotReadyError, match="locked"):
-                await service.history.ask(FILLS, Page, timeout_s=1.5)
+                await service.history.ask(FILLS, Page, timeout_s=0.01)
             assert "locked" in service.status().history_fault
             other.execute("ROLLBACK")
         assert len((await fills(service)).answers) == 6

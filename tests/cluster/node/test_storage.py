@@ -331,12 +331,13 @@ class TestSnapshotWriter:
         assert SnapshotStore(disk, IDENTITY).latest() is None
         assert [name for name in disk.names() if name.startswith("snapshot")] == []
 
-    def test_an_abandoned_snapshot_gives_its_room_back(self, tmp_path: Path):
+    def test_an_abandoned_snapshot_gives_its_room_back(self, tmp_path: Path, monkeypatch):
         disk = FileDisk(tmp_path)
         writer = SnapshotWriter(SnapshotStore(disk, IDENTITY))
         assert not writer.abandon()
         disk.create(snapshot := "snapshot-0000000000000001-0000000000000001")
-        writer.start(2, 1, lambda: bytes(1 << 28))
+        monkeypatch.setattr(FileDisk, "sync", lambda *_: time.sleep(60))
+        writer.start(2, 1, lambda: b"state")
         deadline = time.monotonic() + 60
         while len(disk.names()) < 2:
             assert time.monotonic() < deadline

@@ -87,7 +87,7 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
         sandbox.fail("ban")
         assert [bots[node].rest().status_code for node in ("n2", "n3")] == [418, 200]
         for asks_leader in (True, False):
-            leader = bots["n1"].http.get("/v1/node").json()["leader"]
+            leader = block_until(lambda: bots["n1"].http.get("/v1/node").json()["leader"], deadline_s=DEADLINE_S)
             asked = leader if asks_leader else next(node for node in bots if node != leader)
             killed = bots[asked].http.post("/sandbox/faults", json={"kind": "kill_leader", "seconds": 600})
             down = str(bots[killed.json()["killed"]].http.base_url)
@@ -103,7 +103,7 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
         assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00000000"}, [])] * 3
 
         # A reset that comes while the leader is being killed.
-        leader = bots["n1"].http.get("/v1/node").json()["leader"]
+        leader = block_until(lambda: bots["n1"].http.get("/v1/node").json()["leader"], deadline_s=DEADLINE_S)
         follower = next(bot.http.base_url for node, bot in bots.items() if node != leader)
         kill, reset = (HTTPConnection(follower.host, follower.port, timeout=120) for _ in range(2))
         with closing(kill), closing(reset):

@@ -126,9 +126,10 @@ async def live_again(cluster: ChaosCluster, clients: Clients, *, bound_s: float 
             # When log time jumps, with a leader whose clock is ahead, what was entered just before has expired.
             assert report["reason"] == "submission_expired", report
 
-    async with HttpDoor(cluster, clients.ledger) as door, asyncio.TaskGroup() as probes:
-        for node_id in cluster.node_ids:
-            probes.create_task(execute_an_order(node_id))
+    async with HttpDoor(cluster, clients.ledger) as door:
+        ends = await asyncio.gather(*map(execute_an_order, cluster.node_ids), return_exceptions=True)
+    if errors := [end for end in ends if end is not None]:
+        raise BaseExceptionGroup("not every node lives again", errors)
     return time.monotonic() - began
 
 

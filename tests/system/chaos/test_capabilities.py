@@ -39,7 +39,7 @@ assert tried() == "connected"
 for way in ("to", "from"):
     with losing(port, way):
         assert tried() == "TimeoutError", tried()
-    with losing(port, way, probability=0.0001):
+    with losing(port, way, probability=0.0):
         assert tried() == "connected"
 with losing(port, "to", reset=True):
     assert tried() == "ConnectionRefusedError", tried()

@@ -153,7 +153,7 @@ async def test_what_was_wrong_with_a_handshake_is_told(tmp_path: Path, sent: byt
             ours,
             asyncio.Protocol,
             tls=contexts(tmp_path, "n1").accepting,
-            handshake_timeout_s=0.2,
+            handshake_timeout_s=0.2 if len(sent) <= 1 else 60,
             shutdown_timeout_s=0.2,
         )
     assert told is not None

@@ -38,6 +38,7 @@ from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
+from raftbook.trials.processes.local_cluster import free_ports
 from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import until
 
@@ -51,11 +52,6 @@ HOST = "127.0.0.1"
 PEER_EPOCH = 77
 DEADLINE_S = 10.0
 NOWHERE = (HOST, 1)
-
-
-def free_port() -> int:
-    with socket.create_server((HOST, 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 class Node:
@@ -215,7 +211,7 @@ async def test_two_nodes_connect_once_and_know_each_other(start_node) -> None:
 
 
 async def test_five_nodes_that_start_in_any_order_are_all_connected(start_node) -> None:
-    ports = {f"n{number}": free_port() for number in range(1, 6)}
+    ports = {f"n{number}": port for number, port in enumerate(free_ports(5), 1)}
     nodes = {}
     for node_id in ("n3", "n1", "n5", "n2", "n4"):
         peers = {peer: (HOST, port) for peer, port in ports.items() if peer != node_id}
@@ -648,7 +644,7 @@ async def test_a_newer_connection_of_a_peer_replaces_the_older(start_node) -> No
 
 
 async def test_a_peer_that_dies_is_redialled_until_it_is_back(start_node) -> None:
-    port = free_port()
+    (port,) = free_ports(1)
     n1 = await start_node("n1", {"n2": (HOST, port)})
     for start in range(1, 4):
         n2 = Node("n2", {"n1": NOWHERE}, port=port, start=start)
@@ -790,7 +786,7 @@ async def test_a_node_whose_new_address_the_other_does_not_know_dials_itself(sta
 
 async def test_nodes_that_dial_each_other_at_once_end_with_one_connection(start_node) -> None:
     limits = TransportLimits(wait_to_be_dialled_s=0.0001, redial_min_delay_s=0.0001)
-    ports = {"n1": free_port(), "n2": free_port()}
+    ports = dict(zip(("n1", "n2"), free_ports(2), strict=True))
     n1 = await start_node("n1", {}, port=ports["n1"], limits=limits)
     n2 = await start_node("n2", {}, port=ports["n2"], limits=limits)
     for _ in range(20):

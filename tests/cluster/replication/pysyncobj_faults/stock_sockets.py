@@ -73,14 +73,14 @@ class Stranger:
 
 
 class ListeningNode(SyncObj):
-    def __init__(self, *peers: str, **settings: Any) -> None:
+    def __init__(self, *peers: str, connection_timeout_s: float = 60.0, **settings: Any) -> None:
         conf = SyncObjConf(
             autoTick=False,
             bindAddress=f"{HOST}:0",
             raftMinTimeout=0.05,
             raftMaxTimeout=0.1,
             appendEntriesPeriod=0.01,
-            connectionTimeout=CONNECTION_TIMEOUT_S,
+            connectionTimeout=connection_timeout_s,
             **settings,
         )
         super().__init__(f"{HOST}:1", list(peers), conf)
@@ -175,7 +175,7 @@ def served_strangers() -> Outcome:
 
 def idle_connections() -> Outcome:
     """A connection's timeout is looked at when something comes in: whoever stays silent keeps it for ever."""
-    node = ListeningNode(PEER)
+    node = ListeningNode(PEER, connection_timeout_s=CONNECTION_TIMEOUT_S)
     strangers = []
     for _ in range(50):
         strangers.append(Stranger(node))
