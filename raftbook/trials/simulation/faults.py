@@ -279,9 +279,12 @@ class Nemesis:
         if nodes and self._random.random() < 0.5:
             nodes = [self._random.choice(nodes)]
         for node in nodes:
-            end = partial(self._stop, node, partial(self._stop_somehow, node), 0.7)
-            node.stop(then=partial(self._later, 0.0, end))
+            node.stop(then=partial(self._later, 0.0, partial(self._end_stopping, node)))
         return bool(nodes)
+
+    def _end_stopping(self, node: SimulatedNode) -> None:
+        if node.is_stopping:  # Otherwise another process runs by now.
+            self._stop(node, partial(self._stop_somehow, node), 0.7)
 
     def _stop_somehow(self, node: SimulatedNode) -> None:
         if node.is_running:

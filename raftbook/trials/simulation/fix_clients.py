@@ -119,7 +119,9 @@ class _Socket:
         if (logon := session.take_logon()) is not None:
             self._logged = self._logged or LoggedSession(session, logon, self, self._ticket, 30.0)
             self._logged.log_on(logon, now)
-        if self.is_closed or self.node.member.storage_full:
+        # A real node closes its connections whenever it is cut off. Only one that the log does not name stays so.
+        is_cut_off = not self.node.member.is_ready and self.node not in self._cluster.members
+        if self.is_closed or is_cut_off or self.node.member.storage_full:
             session.close("the connection was lost")
         if not (session.is_closed and (self._logged is None or self._logged.is_done)):
             self.node.later(POLL_S, self._poll)

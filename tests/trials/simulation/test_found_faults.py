@@ -14,6 +14,7 @@ from raftbook.cluster.replication.storage.log_segments import segment_name
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
 from raftbook.trials.simulation.faults import Nemesis
+from raftbook.trials.simulation.fix_clients import FixClient
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.life import CONVERGENCE_S, come_to_rest, recover
 from raftbook.trials.simulation.mix import draw_mix
@@ -22,7 +23,7 @@ from raftbook.trials.simulation.world.machine import CLUSTER_NAME
 from raftbook.trials.simulation.world.replay import InvariantError
 from raftbook.trials.simulation.world.settings import ClusterSettings, add_node, founders_of
 from raftbook.vocabulary.commands import CancelAll, RaiseLevel, RemoveNode
-from raftbook.vocabulary.types import NEWEST_LEVEL, Side
+from raftbook.vocabulary.types import NEWEST_LEVEL, SessionType, Side
 from tests.engine.exchanges import limit
 from tests.trials.simulation.markets import acme_cluster, execute
 
@@ -107,21 +108,47 @@ def test_a_life_ends_only_when_its_last_order_is_executed():
         cluster.checks.finished()
 
 
+def upgrade_beside_an_observer(cluster):
+    """Returns the observer. The log is about to name the nodes, but not this one."""
+    cluster.settle()
+    stranger = cluster.add_node()
+    for node in cluster.others(stranger):
+        node.kill()
+        node.newest_level = NEWEST_LEVEL
+        node.start()
+        cluster.settle()
+    cluster.run_for(1.0)
+    execute(cluster, cluster.settle(), RaiseLevel(NEWEST_LEVEL))
+    assert not cluster.table
+    return stranger
+
+
 def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members():
     """An observer that the log does not name is no member from then on, and its orders get no answer."""
     with acme_cluster(founders=founders_of(3), earlier_releases=3, earlier_level=1) as cluster:
-        cluster.settle()
-        stranger = cluster.add_node()
-        for node in cluster.others(stranger):
-            node.kill()
-            node.newest_level = NEWEST_LEVEL
-            node.start()
-            cluster.settle()
-        cluster.run_for(1.0)
-        execute(cluster, cluster.settle(), RaiseLevel(NEWEST_LEVEL))
-        assert not cluster.table
+        stranger = upgrade_beside_an_observer(cluster)
         assert HeavyTrader(cluster).contest() > 0
         assert stranger not in cluster.members
+
+
+def test_an_observer_that_the_log_does_not_name_ends_its_fix_connections():
+    with acme_cluster(founders=founders_of(3), earlier_releases=3, earlier_level=1) as cluster:
+        client = FixClient(cluster, "fix", SessionType.DROP_COPY, is_crowded=False)
+        client._connect(upgrade_beside_an_observer(cluster))
+        assert not client._socket.is_gone
+        cluster.wait(lambda: client._socket.is_gone, timeout_s=2.0)
+
+
+def test_a_stop_that_was_held_up_until_all_heals_does_not_end_the_next_process():
+    with acme_cluster(member_count=1, stop_snapshot_log_bytes=1 << 50) as cluster:
+        nemesis, node = Nemesis(cluster, draw_mix(1)), cluster.settle()
+        assert nemesis._stop_cleanly()
+        node.pause()
+        cluster.run_for(0.5)
+        nemesis.heal_everything()
+        life = node.life
+        cluster.run_for(1.0)
+        assert (node.is_running, node.life) == (True, life)
 
 
 @pytest.mark.campaign
