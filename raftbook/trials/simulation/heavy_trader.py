@@ -19,7 +19,7 @@ from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 
 MOST_ENTRIES: Final = 40
-"""In a healthy cluster, another account's command is executed within so many entries, once it can be at the leader."""
+"""The longest wait of an honest order in a healthy cluster. The time for its message to the leader does not count."""
 MEAN_PAUSE_S: Final = 15.0
 """Between two piles, while faults happen."""
 

@@ -66,7 +66,7 @@ class SimulatedInstance:
     def _take_tape(self, books: Books, node: SimulatedNode) -> None:
         assert node.feed is not None
         messages, entries = TapeChannel().messages_after(node.feed, books.index), node.feed.entries_after(books.index)
-        if messages is None:  # The node has started again without them, or has taken a snapshot.
+        if messages is None:  # The node lacks this part of the tape after a restart or a snapshot.
             self._books = None
             return
         for message in messages:
