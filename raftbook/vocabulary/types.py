@@ -89,8 +89,11 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 6
+NEWEST_LEVEL: Final = 7
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
+
+ARCHIVE_LEVEL: Final = 7
+"""From this feature level on, ended instruments are archived."""
 
 TRANSFER_LIMIT_LEVEL: Final = 4
 """From this feature level on, all accounts share one limit on the references of transfers that are remembered."""

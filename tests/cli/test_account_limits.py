@@ -15,6 +15,7 @@ from raftbook.client import RaftbookClient
 from raftbook.errors import UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import SetAccountLimits
+from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.cli.served_node import served_node
 from tests.client.commands import new
 from tests.support.api_keys import creation_of
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
     from raftbook.security.signing import ApiKey
 
-UNFINISHED = "upgrade to feature level 6 is not finished"
+UNFINISHED = f"upgrade to feature level {NEWEST_LEVEL} is not finished"
 
 
 def run(url: str, line: str, *, key: ApiKey | None = None, typed: str = "") -> Result:
@@ -173,12 +174,12 @@ class TestUpgrade:
             assert client.submit(new("meanwhile", account="over"))["status"] == "accepted"
             client.cancel("over", client_order_id="meanwhile")
 
-        assert json.loads(run(url, "cluster upgrade").stdout)["events"][0]["level"] == 6
+        assert json.loads(run(url, "cluster upgrade").stdout)["events"][0]["level"] == NEWEST_LEVEL
         assert limits_at(url) == self.AFTERWARDS
 
     def test_it_keeps_each_limit_that_an_operator_has_set(self, url: str) -> None:
         with raftbook.connect(url) as client:
-            client.submit({"op": "raise_level", "level": 6})
+            client.submit({"op": "raise_level", "level": NEWEST_LEVEL})
             client.set_account_limits(None, allowance=0)
             client.set_account_limits("over", max_open_orders=0)
             client.set_account_limits("named", max_open_orders=3)

@@ -144,7 +144,7 @@ class TestSnapshot:
             ("limits.append(['zoe', None, None])", "are not sorted, occur twice, or say nothing"),
             ("used[0][1] = 0", "Expected `int` >= 1"),
             ("used.append(['zoe', 7])", "it uses an allowance only if it has one"),
-            ("snapshot[0] -= 1", "account_limits: this field of ExchangeRow needs feature level 6"),
+            ("snapshot[0] = 5", "account_limits: this field of ExchangeRow needs feature level 6"),
         ],
     )
     def test_it_names_what_is_wrong(self, alteration, complaint):

@@ -1,7 +1,8 @@
-"""Every script of tests/engine/scripts answers as written; `pytest --rewrite` writes the answers anew."""
+"""Every script of tests/engine/scripts answers as written; `pytest --rewrite` writes new answers."""
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from pathlib import Path
 
@@ -20,8 +21,9 @@ from raftbook.engine import (
 )
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.types import NO_ORIGIN
-from tests.engine.scripting import Session, run_script
+from tests.engine.scripting import SEPARATOR, Session, run_script
 from tests.engine.side_by_side import assert_equal_sessions
+from tests.support.releases import RELEASED_LEVEL
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
@@ -42,9 +44,29 @@ def test_script(path: Path, request: pytest.FixtureRequest):
     written = path.read_text()
     answered, _ = played(path)
     if request.config.getoption("--rewrite"):
+        assert_keeps_released_answers(written, answered)
         path.write_text(answered)
     else:
         assert answered == written
+
+
+def assert_keeps_released_answers(written: str, answered: str) -> None:
+    for before, now in zip(written.strip().split("\n\n"), answered.strip().split("\n\n"), strict=True):
+        if any(int(level) > RELEASED_LEVEL for level in re.findall(r"level_raised (\d+)", now)):
+            return
+        if before.partition(f"\n{SEPARATOR}")[2]:
+            assert now == before, (
+                "--rewrite changes no answer of a released feature level. If you changed the engine, put the change "
+                "behind a new level. If you changed only the script, delete the answers that shall be written again"
+            )
+
+
+def test_rewriting_adds_answers_but_keeps_those_of_released_levels():
+    released, new = (f"level {n}\n----\n- level_raised {n}\n\ntick" for n in (RELEASED_LEVEL, RELEASED_LEVEL + 1))
+    assert_keeps_released_answers(released, f"{released}\n----\nyes")
+    assert_keeps_released_answers(f"{new}\n----\nno", f"{new}\n----\nyes")
+    with pytest.raises(AssertionError, match="changes no answer"):
+        assert_keeps_released_answers(f"{released}\n----\nno", f"{released}\n----\nyes")
 
 
 class BesideTheOracle(Session):

@@ -16,6 +16,8 @@ WITH_LEVEL_3: Final = "ec4beca6f3872f7b45baf2b5277d62e45a6c637c"
 """It speaks version 7 of the peer protocol, and has a history."""
 WITH_LEVEL_5: Final = "bd89c4095b8bab8e750e7e109fbbcf219d13ab63"
 """Release 0.4.0, which calls itself 0.3.0. It spreads a cascade of stops over several entries."""
+WITH_LEVEL_6: Final = "f5830802c2bb4f42dfa1500bfa8f5e617f241ae4"
+"""Release 0.5.0. It keeps the whole book of every instrument that has ended."""
 
 
 class EarlierRelease(NamedTuple):
