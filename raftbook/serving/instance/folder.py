@@ -3,6 +3,7 @@
     voters       the trusted list, with its signatures and the handovers that lead to it
     checkpoint   the newest confirmed checkpoint
     blocks       the hashes up to that checkpoint
+    bookmarks    the record at some of the latest lines of `blocks`, so that a start reads only the end of that file
     evidence/    why the instance has stopped; it does not start while this has files
     earlier/N/   `blocks` and `checkpoint` of a record of N blocks that could not be continued
 
@@ -12,6 +13,9 @@ later line has the next hashes. If the instance has not checked all of them, the
 and the log time from which on it has checked.
 
 Lines are synced before their checkpoint. So lines after the checkpoint are what a crash has left, and are dropped.
+
+`bookmarks` is written after the checkpoint, and has nothing that `blocks` lacks. If it is missing, damaged or of
+another record, a start reads all of `blocks`, and writes it again.
 """
 
 from __future__ import annotations
@@ -21,12 +25,12 @@ import os
 import shutil
 import zlib
 from base64 import b64decode, b64encode
-from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
+
+import msgspec
 
 from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
@@ -35,6 +39,11 @@ from raftbook.notary.handovers import handovers_in, with_chain
 from raftbook.notary.notes import MOST_NOTE_BYTES, Note
 from raftbook.notary.voters import Voters
 from raftbook.tape.blocks import HASH_BYTES, Tree, tree_of
+
+BOOKMARK_BYTES: Final = 1 << 18
+"""The distance between two bookmarks: about an hour of a market that moves in each second."""
+BOOKMARKS_KEPT: Final = 32
+"""To compare a checkpoint from before the oldest bookmark, the instance reads all of `blocks`."""
 
 _FORMAT: Final = "raftbook-blocks-v1"
 _FAULT: Final = "fault"
@@ -72,20 +81,23 @@ def _checksum(checkpoint: Checkpoint) -> bytes:
 
 def _line(checkpoint: Checkpoint, *fields: object) -> bytes:
     texts = [b64encode(one) if isinstance(one, bytes) else str(one).encode() for one in fields]
-    rest = b" ".join([_checksum(checkpoint), *texts])
+    return _with_crc(b" ".join([_checksum(checkpoint), *texts]))
+
+
+def _with_crc(rest: bytes) -> bytes:
     return b"%08x %s\n" % (zlib.crc32(rest), rest)
 
 
 def _fields(line: bytes) -> list[bytes]:
     """Raises ValueError if the line is damaged."""
     rest = line[9:-1]
-    if line != b"%08x %s\n" % (zlib.crc32(rest), rest):
+    if line != _with_crc(rest):
         raise ValueError("a line does not have its checksum")
     return rest.split(b" ")
 
 
-def _check_end(record: Record, checkpoint: Checkpoint) -> None:
-    if (record.tree.size, record.tree.root) != (checkpoint.size, checkpoint.root):
+def _check_end(tree: Tree, checkpoint: Checkpoint) -> None:
+    if (tree.size, tree.root) != (checkpoint.size, checkpoint.root):
         raise ValueError("its hashes do not lead to the root in the file `checkpoint`")
 
 
@@ -96,6 +108,20 @@ class _Line(NamedTuple):
     hashes: bytes
     checksum: bytes
     end: int
+
+
+class _Bookmark(NamedTuple):
+    """The offset at which a line of `blocks` begins, and the record before that line."""
+
+    offset: int
+    record: Record
+
+
+def _marked(bookmarks: list[_Bookmark], offset: int, record: Record) -> list[_Bookmark]:
+    """Returns a list with a bookmark at this line if one is due, and otherwise the same list."""
+    if offset - (bookmarks[-1].offset if bookmarks else 0) < BOOKMARK_BYTES:
+        return bookmarks
+    return [*bookmarks, _Bookmark(offset, record)][-BOOKMARKS_KEPT:]
 
 
 class InstanceFolder:
@@ -111,6 +137,7 @@ class InstanceFolder:
         self.signed_voters: str | None = None
         self.record: Record | None = None
         self.checkpoint: Checkpoint | None = None
+        self._bookmarks: list[_Bookmark] = []
         with self._using(""):
             path.mkdir(parents=True, exist_ok=True)
             self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
@@ -182,31 +209,59 @@ class InstanceFolder:
 
     def _load_record(self, checkpoint: Checkpoint | None) -> None:
         with self._using("blocks") as path:
-            lines = self._lines(0 if checkpoint is None else checkpoint.size)
-            last = next(lines)
+            (last,) = self._lines(0)
             if last.end == path.stat().st_size and (checkpoint is None or checkpoint.size < last.record.first_block):
                 return  # A crash came between the two files of a new record.
         with self._using("checkpoint"):
             if checkpoint is None:
                 raise FileNotFoundError
         with self._using("blocks"):
-            last = deque(chain([last], lines), maxlen=1).pop()
-            _check_end(last.record, checkpoint)
+            try:
+                stored = self._read_bookmarks(last.record.first_block)
+                last, bookmarks = self._read_to(checkpoint, stored)
+            except (OSError, ValueError):
+                stored = []
+                last, bookmarks = self._read_to(checkpoint, stored)
         with self._using("checkpoint"):
             if last.checksum != _checksum(checkpoint):
                 raise ValueError("it does not have the checksum that `blocks` has of it")
         with self._using("blocks") as path:
             os.truncate(path, last.end)
-        self.record, self.checkpoint = last.record, checkpoint
+        self.record, self.checkpoint, self._bookmarks = last.record, checkpoint, stored
+        self._keep(bookmarks)
 
-    def _lines(self, size: int) -> Iterator[_Line]:
-        """The lines of `blocks`, up to the one that reaches this size."""
+    def _read_bookmarks(self, first_block: int) -> list[_Bookmark]:
+        """Raises OSError or ValueError if the record that begins with this block has none."""
+        (text,) = _fields((self.path / "bookmarks").read_bytes())
+        bookmarks = msgspec.json.decode(text, type=list[_Bookmark])
+        if any(one.record.first_block != first_block for one in bookmarks):
+            raise ValueError("the bookmarks are of another record")
+        return bookmarks
+
+    def _read_to(self, checkpoint: Checkpoint, bookmarks: list[_Bookmark]) -> tuple[_Line, list[_Bookmark]]:
+        """Reads from the last bookmark on. Returns the line of the checkpoint, and the bookmarks up to it."""
+        last = None
+        for line in self._lines(checkpoint.size, bookmarks[-1] if bookmarks else None):
+            if last is not None:
+                bookmarks = _marked(bookmarks, last.end, last.record)
+            last = line
+        if last is None:
+            raise ValueError("no confirmed line follows the bookmark")
+        _check_end(last.record.tree, checkpoint)
+        return last, bookmarks
+
+    def _lines(self, size: int, start: _Bookmark | None = None) -> Iterator[_Line]:
+        """The lines of `blocks` from `start` on, up to the one that reaches this size."""
         with (self.path / "blocks").open("rb") as file:
-            checksum, time, name, first, edge = _fields(file.readline())
-            if name.decode() != _FORMAT:
-                raise ValueError("it has the format of another release")
-            record = Record(int(first), tree_of(int(first), b64decode(edge)), int(time))
-            yield _Line(record, b"", checksum, file.tell())
+            if start is None:
+                checksum, time, name, first, edge = _fields(file.readline())
+                if name.decode() != _FORMAT:
+                    raise ValueError("it has the format of another release")
+                record = Record(int(first), tree_of(int(first), b64decode(edge)), int(time))
+                yield _Line(record, b"", checksum, file.tell())
+            else:
+                file.seek(start.offset)
+                record = start.record
             while record.tree.size < size and (line := file.readline()):
                 checksum, time, encoded, *checked = _fields(line)
                 hashes = b64decode(encoded)
@@ -214,13 +269,17 @@ class InstanceFolder:
                 yield _Line(record, hashes, checksum, file.tell())
 
     def root_at(self, size: int, checkpoint: Checkpoint) -> bytes:
-        """The root of `size` blocks of the record that leads to `checkpoint`. O(blocks); it may run in a thread."""
+        """The root of `size` blocks of the record that leads to `checkpoint`. It may run in a thread.
+
+        O(blocks after the last bookmark before `size`).
+        """
+        start = max((one for one in self._bookmarks if one.record.tree.size < size), default=None)
+        tree = after = Tree() if start is None else start.record.tree
         with self._using("blocks"):
-            tree = Tree()
-            for line in self._lines(checkpoint.size):
+            for line in self._lines(checkpoint.size, start):
                 after = line.record.tree
                 tree = after if after.size <= size else tree.extended(line.hashes[: (size - tree.size) * HASH_BYTES])
-            _check_end(line.record, checkpoint)
+            _check_end(after, checkpoint)
         return tree.root
 
     # Writing.
@@ -234,6 +293,11 @@ class InstanceFolder:
                 os.fsync(file.fileno())
             draft.replace(path)
             os.fsync(self._descriptor)
+
+    def _keep(self, bookmarks: list[_Bookmark]) -> None:
+        if bookmarks != self._bookmarks:
+            self._replace("bookmarks", _with_crc(msgspec.json.encode(bookmarks)))
+            self._bookmarks = bookmarks
 
     def trust(self, signed_list: str) -> None:
         voters, note = Voters.parse(signed_list), Note.parse(signed_list)
@@ -249,6 +313,7 @@ class InstanceFolder:
                 for name in ("blocks", "checkpoint"):
                     shutil.copyfile(self.path / name, earlier / name)
                 os.sync()
+        self._keep([])
         self._replace("blocks", _line(checkpoint, time, _FORMAT, tree.size, b"".join(tree.edge)))
         self._replace("checkpoint", checkpoint.note.format().encode())
         self.record, self.checkpoint = Record(tree.size, tree, time), checkpoint
@@ -257,11 +322,13 @@ class InstanceFolder:
         """Adds the hashes, at least one, that lead to this checkpoint. See `Record.extended`."""
         assert self.record is not None
         with self._using("blocks") as path, path.open("ab") as file:
+            bookmarks = _marked(self._bookmarks, file.tell(), self.record)
             file.write(_line(checkpoint, time, hashes, *checked_from or ()))
             file.flush()
             os.fsync(file.fileno())
         self._replace("checkpoint", checkpoint.note.format().encode())
         self.record, self.checkpoint = self.record.extended(time, hashes, checked_from), checkpoint
+        self._keep(bookmarks)
 
     def earlier_records(self) -> list[str]:
         return sorted(str(path) for path in (self.path / "earlier").glob("*"))
