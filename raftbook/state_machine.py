@@ -152,7 +152,7 @@ class StateMachine:
 
         Canonical: two state machines that have applied the same entries give the same bytes.
         """
-        books = self.exchange.books
+        books = {book.symbol: book for book in self.exchange.catalog.unarchived()}
         trades = [
             [symbol, [decode_plain(trade) for trade in books[symbol].trades[-TRADES_KEPT:]]]
             for symbol in sorted(books)
@@ -215,7 +215,7 @@ def _restore_trades(exchange: Exchange, data: object) -> None:
     for item in data:
         row = read_row(TradesRow, item, exchange.feature_level)
         book = exchange.books.get(row.symbol)
-        if book is None or book.trades or not 0 < len(row.trades) <= TRADES_KEPT:
+        if book is None or book.archived is not None or book.trades or not 0 < len(row.trades) <= TRADES_KEPT:
             raise ValueError(
                 f"the recent trades of {row.symbol!r} occur twice, are more than {TRADES_KEPT}, or have no book"
             )

@@ -16,6 +16,7 @@ Each file imports only files that stand below it, but for two types that order.p
     adjustments.py              corrections and dividends: a plan of movements, carried out whole or not at all
     questions.py                questions with several answers
     contracts.py                `settle`, and paying the holders
+    archive.py                  retires the books of ended instruments, and packs them later
     schedules.py                `set_schedule`, and the steps that the clock takes
     trading_status.py           instruments, their fees, limits and status, the end of an auction
     controls.py                 accounts that are blocked, `cancel_after`, and `set_account_limits`
@@ -46,9 +47,11 @@ Each file imports only files that stand below it, but for two types that order.p
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
     state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
+    state/by_symbol.py          a read-only mapping over all symbols
     state/event_writer.py       stamps and collects the events
     state/outcome.py            what a plain call led to
     state/request.py            a command about an order, read where it stands in the log
+    state/catalog.py            every instrument: live, ended or archived
     state/registry.py           every order that is known, by its id, and the live ones by account
     state/account_limits.py     the limits of accounts, and what each has used
     state/closed_orders.py      orders that have ended, and how long they are known

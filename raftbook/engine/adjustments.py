@@ -100,7 +100,7 @@ def adjust(state: State, command: Adjustment) -> None:
     plan = plan_of(state, command)
     refusal = refusal_of_plan(state, plan) if isinstance(plan, Plan) else plan
     if refusal is not None:
-        state.refuse(refusal.reason, refusal.detail, state.books.get(getattr(command, "symbol", None) or ""))
+        state.refuse(refusal.reason, refusal.detail, state.catalog.find(getattr(command, "symbol", None) or ""))
         return
     assert isinstance(plan, Plan)
     writer, record = state.writer, plan.record
@@ -227,7 +227,7 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
     known = state.adjustments.of_trade(command.trade_id)
     if known is not None:
         return Plan(known, is_duplicate=True)
-    book = state.books.get(command.symbol or "")
+    book = state.catalog.find(command.symbol or "")
     last_trade_id: int = state.writer.last_trade_id
     if book is None or book.last_trade == NONE or command.trade_id > last_trade_id or command.trade_log_index is None:
         return _NO_SUCH_TRADE
@@ -340,7 +340,7 @@ def _give_back(plan: Plan, settlement: Settlement, account: str, order_id: int, 
 
 
 def _plan_of_settlement(state: State, command: CorrectSettlement) -> Plan | Refusal:
-    book = state.books.get(command.symbol)
+    book = state.catalog.find(command.symbol)
     if book is None:
         return Refusal(Reason.UNKNOWN_SYMBOL, None)
     price, instrument = price_of_result(book, command.price), book.instrument

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raftbook.engine.archive import retire_if_over, save_if_archived
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
 from raftbook.engine.trading.validation import refusal_of_price
 from raftbook.engine.trading_status import change_status
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def settle(state: State, command: Settle) -> None:
-    book = state.books.get(command.symbol)
+    book = state.catalog.find(command.symbol)
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
@@ -59,11 +60,12 @@ def keep_correctable(state: State, book: OrderBook) -> None:
     assert book.listing.contract is not None
     time: int = state.writer.time
     state.adjustments.keep_correctable(book.listing.contract, min(time + CORRECTABLE_NS, MAX_INTEGER), time)
+    save_if_archived(state, book)
 
 
 def answers_of(state: State, question: str) -> list[OrderBook]:
-    """The answers of a question, as they were added. Empty if there is no such question. O(instruments)."""
-    return [book for book in state.books.values() if book.instrument.question == question]
+    """The answers of a question, as they were added. Empty if there is no such question. O(answers)."""
+    return [state.catalog.book(symbol) for symbol in state.catalog.questions.get(question, [])]
 
 
 def settlement_price(state: State, book: OrderBook, entered: Number) -> int | Refusal:
@@ -114,7 +116,7 @@ def pay_holders(state: State) -> None:
             profit = capped(amount - position.paid)
             state.writer.position_settled(listing, price + contract.floor, position, amount, profit)
         if not contract.holders:
-            unpaid.popleft()
+            retire_if_over(state, unpaid.popleft())
 
 
 def positions_in(book: OrderBook, account: str | None) -> list[PositionRecord]:

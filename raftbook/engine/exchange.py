@@ -23,6 +23,7 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.engine.adjustments import adjust
 from raftbook.engine.api_keys import create_key, revoke_key
+from raftbook.engine.archive import review_books
 from raftbook.engine.contracts import pay_holders, positions_in, settle
 from raftbook.engine.controls import cancel_after, cancel_due_accounts, set_account_limits, set_account_status
 from raftbook.engine.funds import add_asset, set_credit, transfer
@@ -122,6 +123,7 @@ from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import (
+    ARCHIVE_LEVEL,
     CLOSED_ORDERS_KEPT,
     LIVE_STATUSES,
     MAX_INTEGER,
@@ -253,7 +255,7 @@ class Exchange(State):
     def _choose_rules(self) -> None:
         registry = self.registry
         if self.feature_level == WORK_LEVEL:
-            registry.level5 = level5 = level5_of(self) or Level5(self.books, registry, self.writer)
+            registry.level5 = level5 = level5_of(self) or Level5(self.live_books, registry, self.writer)
             level5.set_limits(self.work_limits)
         else:
             registry.level5, registry.most_looks = None, MAX_INTEGER
@@ -329,23 +331,28 @@ class Exchange(State):
         """Execute any command, such as a stop order or a Deposit. Its fields are converted or refused as in `apply`."""
         if not isinstance(command, Command):
             raise TypeError(f"command must be a command, such as a NewOrder, not {ascii(command)[:60]}")
-        self.writer.begin_call(0)
+        self._begin_call(0)
         return self._end_call(self._execute_object(command))
 
     def advance_to(self, time: SupportsIndex) -> Outcome:
         """Set the time, in nanoseconds. It never goes back. The outcome has the events of steps and expiries."""
-        self.writer.begin_call(integer("time", time, self.writer.time))
+        self._begin_call(integer("time", time, self.writer.time))
         self._expire()
         return self._end_call(None)
 
     def _call(self) -> Outcome:
         """Execute the command whose fields are set. The time stays the same, so nothing expires."""
-        self.writer.begin_call(0)
+        self._begin_call(0)
         return self._end_call(self._execute(self.request.plain))
+
+    def _begin_call(self, time: i64) -> None:
+        self.writer.begin_call(time)
+        self.catalog.begin_entry()
 
     def _end_call(self, order: Order | bytes | None) -> Outcome:
         if self.timetable.is_used or self.writer.auctions:
             self._after_commands()
+        review_books(self)
         self._drop_idle_accounts()
         return self.writer.end_call(order)
 
@@ -414,6 +421,7 @@ class Exchange(State):
 
     def _begin(self, log_index: i64, timestamp: i64, is_divisible: bool) -> None:
         self.writer.begin(log_index, timestamp)
+        self.catalog.begin_entry()
         self.registry.looks = 0
         self._is_divisible, self._is_cut = is_divisible, False
         self._owes_command = self.registry.level5 is None
@@ -466,6 +474,7 @@ class Exchange(State):
     def _conclude(self) -> EntryResult:
         if (self.timetable.is_used or self.writer.auctions) and self._after_commands():
             self._end_without_command()
+        review_books(self)
         self._drop_idle_accounts()
         result = self.writer.end()
         result.is_cut = self._is_cut
@@ -475,7 +484,7 @@ class Exchange(State):
         registry = self.registry
         if len(registry.accounts) > registry.most_accounts:
             registry.drop_idle_accounts()
-            self.request.forget_accounts()
+            self.request.forget_names()
 
     def _after_commands(self) -> bool:
         """Pay holders, tell what changed in the auctions, and plan the next steps. Says whether that had an event."""
@@ -561,7 +570,7 @@ class Exchange(State):
         self.refusal = REFUSALS[type(command)]
         # A repeated transfer is answered at any time.
         if self.is_late(command.not_after) and self.refusal != TRANSFER_REJECTED:
-            book = self.books.get(getattr(command, "symbol", None) or "")
+            book = self.catalog.find(getattr(command, "symbol", None) or "")
             self.refuse(Reason.SUBMISSION_EXPIRED, None, book)
         else:
             _OTHER_COMMANDS[type(command)](self, command)
@@ -611,6 +620,12 @@ class Exchange(State):
         times = [time for time in (next_expiry, cancel_at, self.sessions.forget_at, step_at) if time is not None]
         return min(times) if times else None
 
+    @property
+    def next_archiving(self) -> int | None:
+        """From when an entry can archive an ended book (ns); None if no book waits for that. It may have passed."""
+        waiting = self.catalog.waiting
+        return waiting[0][0] + 1 if waiting and self.feature_level >= ARCHIVE_LEVEL else None
+
     def schedule(self, symbol: str) -> Schedule | None:
         """KeyError for an unknown symbol."""
         calendar = self.books[symbol].calendar
@@ -625,8 +640,8 @@ class Exchange(State):
         return coming_steps(self.books[symbol], max(now, self.writer.time))
 
     def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
-        """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(instruments)."""
-        books = [book for name, book in self.books.items() if symbol is None or name == symbol]
+        """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(live books)."""
+        books = [book for name, book in self.live_books.items() if symbol is None or name == symbol]
         return sorted([position for book in books for position in positions_in(book, account)])
 
     @property
@@ -743,7 +758,7 @@ class Exchange(State):
 
     def depth(self, symbol: str, levels: int | None = None) -> tuple[list[tuple[int, int]], list[tuple[int, int]]]:
         """(bids, asks) as (price, visible quantity) in units, best first. KeyError for an unknown symbol. O(levels)."""
-        book = self.books[symbol]
+        book = self.live_books.get(symbol) or self.books[symbol]
         return book.bids.depth(levels), book.asks.depth(levels)
 
     def level3(self, symbol: str, levels: int | None = None) -> tuple[list[OrderState], list[OrderState]]:

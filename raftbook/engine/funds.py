@@ -52,7 +52,7 @@ _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW,
 
 
 def add_asset(state: State, command: AddAsset) -> None:
-    """Add an asset, O(1), or correct the decimals of one that is not in use, O(instruments)."""
+    """Add an asset, or correct the decimals of one that is not in use. O(1)."""
     record = AssetRecord(command.asset, command.decimals)
     known = state.funds.assets.get(command.asset)
     if known is not None and (known == record or state.feature_level < ASSET_CORRECTION_LEVEL):
@@ -70,7 +70,7 @@ def _is_in_use(state: State, asset: str) -> bool:
     funds = state.funds
     if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset):
         return True
-    return any(asset in (one.base_asset, one.quote_asset) for one in state.instruments.values())
+    return asset in state.catalog.base_assets or asset in state.catalog.quote_assets
 
 
 def transfer(state: State, command: MoneyCommand) -> None:

@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
-from raftbook.engine.money_invariants import broken, broken_by, check_adjustments, check_money, require
+from raftbook.engine.money_invariants import broken, broken_by, check_adjustments, check_money, check_results, require
 from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
@@ -86,14 +86,11 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     """Hold the whole state against every invariant. O(state).
 
     With `trust_closed`, closed orders are only counted, unless they belong to a list. They never change, and decoding
-    them would be most of the work.
+    them would be most of the work. Archived instruments are trusted too.
     """
     registry = state.registry
     require(state.writer.event_count == 0, "no event is left over between two commands")
-    require(
-        state.instruments == {symbol: book.instrument for symbol, book in state.books.items()},
-        "every instrument has one book",
-    )
+    books = state.catalog.unarchived()
     for sequence in state.watermarks.values():
         require(sequence > 0, "an origin is known from its first executed submission on")
     net_quantity, expiring = _check_orders(state, trust_closed)
@@ -103,15 +100,15 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     _check_refused_orders(state)
     resting_count, level5 = 0, level5_of(state)
     behind = {} if level5 is None else level5.behind
-    for book in state.books.values():
+    for book in books:
         resting_count += _check_book(book, registry, book.phase in (TRADING, AUCTION) and book.place not in behind)
-    _check_bought_equals_sold(state, net_quantity)
+    _check_bought_equals_sold(net_quantity)
     # Every order is listed by its account, the live ones among the open: `_check_registry` has seen to it.
     live_count = sum(len(account.open_orders) for account in registry.accounts.values())
     require(resting_count == live_count, "every live order waits in its book, and no other does")
     _check_groups(state)
     _check_limits(state)
-    auctions = {symbol: book for symbol, book in state.books.items() if book.phase == AUCTION}
+    auctions = {book.symbol: book for book in books if book.phase == AUCTION}
     require(state.writer.auctions == auctions, "the auctions are the books in auction")
     _check_expiries(state, expiring)
     _check_schedules(state)
@@ -121,15 +118,17 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     _check_transfers(state)
     check_money(state)
     check_adjustments(state)
-    for book in state.books.values():  # Last, since an indication needs valid prices.
+    check_results(state, trust_closed)
+    _check_catalog(state, books)
+    for book in books:  # Last, since an indication needs valid prices.
         told = indication(book, state.feature_level) if book.phase == AUCTION else NO_INDICATION
         require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")
 
 
 def _check_orders(state: State, trust_closed: bool) -> tuple[dict[str, int], list[Order]]:
     """Returns what all there ever were have bought minus what they have sold, by symbol, and the live that expire."""
-    registry, books = state.registry, state.books
-    net: dict[str, int] = {symbol: book.listing.closed_net_quantity for symbol, book in books.items()}
+    registry, catalog = state.registry, state.catalog
+    net: dict[str, int] = {book.symbol: book.listing.closed_net_quantity for book in catalog.unarchived()}
     expiring: list[Order] = []
     members: list[Order] = []
     end_of_day = DAY_NS if state.feature_level < VENUE_LEVEL else SECOND_NS
@@ -144,7 +143,7 @@ def _check_orders(state: State, trust_closed: bool) -> tuple[dict[str, int], lis
         order = known if isinstance(known, Order) else state.closed_order(known)
         if order.is_live != (order is known):
             raise broken_by(order, "a closed order is kept as bytes, and no other")
-        book = books.get(order.symbol)
+        book = catalog.find(order.symbol)
         if book is None or book.listing is not order.listing:
             raise broken("every order belongs to a known instrument")
         _check_order(order)
@@ -695,19 +694,27 @@ def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderR
     return count
 
 
-def _check_bought_equals_sold(state: State, net: dict[str, int]) -> None:
+def _check_bought_equals_sold(net: dict[str, int]) -> None:
     """Every trade has a buyer and a seller, so over all orders there ever were the filled quantities are equal.
 
     `net` is what they have bought minus what they have sold, by symbol.
     """
-    for symbol in state.books:
-        require(net.get(symbol, 0) & MAX_INTEGER == 0, f"{symbol}: bought = sold")
+    for symbol, quantity in net.items():
+        require(quantity & MAX_INTEGER == 0, f"{symbol}: bought = sold")
+
+
+def _check_catalog(state: State, books: list[OrderBook]) -> None:
+    live = [book for book in books if not book.is_over]
+    require(list(state.live_books.values()) == live, "a book is live until it has ended and has no orders or holders")
+    require(all(book.kept_until == 0 for book in live), "no live book waits to be archived")
+    ended = [(book.kept_until, book.place, book.symbol) for book in books if book.is_over]
+    require(sorted(state.catalog.waiting) == sorted(ended), "each ended book waits to be archived")
 
 
 def _check_schedules(state: State) -> None:
     time: int = state.writer.time
-    for symbol, book in state.books.items():
-        step, since = next_step(book, time), book.volatile_since
+    for book in state.catalog.unarchived():
+        symbol, step, since = book.symbol, next_step(book, time), book.volatile_since
         require(state.timetable.steps.get(symbol) == step, f"{symbol}: the timetable has its next step")
         require(step is None or step.time > time, f"{symbol}: each step was taken when its time had come")
         is_open = book.phase != ENDED or not state.registry.groups_of(None, symbol)

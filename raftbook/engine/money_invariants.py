@@ -40,7 +40,7 @@ def check_money(state: State) -> None:
     totals, credit = dict.fromkeys(funds.assets, 0), dict.fromkeys(funds.assets, 0)
     held_by_positions: dict[str, dict[str, int]] = {}
     unpaid: list[str] = []
-    for book in state.books.values():
+    for book in state.catalog.unarchived():
         settlement, contract = book.listing.settlement, book.listing.contract
         if settlement is not None and contract is not None:
             _check_contract(state, book, settlement, contract)
@@ -83,7 +83,7 @@ def check_money(state: State) -> None:
 
 
 def check_adjustments(state: State) -> None:
-    """Corrections, dividends and questions. O(adjustments + instruments)."""
+    """Corrections and dividends. O(adjustments)."""
     adjustments = state.adjustments
     last_trade_id: int = state.writer.last_trade_id
     for number, record in enumerate(adjustments.records, 1):
@@ -92,15 +92,26 @@ def check_adjustments(state: State) -> None:
         if record.trade_id is not None:
             is_once = adjustments.of_trade(record.trade_id) is record and record.trade_id <= last_trade_id
             require(is_once and record.symbol in state.books, "only a trade that happened is taken back, and once")
+
+
+def check_results(state: State, trusts_archive: bool) -> None:
+    """The answers of questions, and the results of archived contracts. O(instruments)."""
+    catalog = state.catalog
     results: dict[str, list[int | None]] = {}
-    for book in state.books.values():
-        instrument = book.instrument
+    for symbol in [book.symbol for book in catalog.unarchived()] if trusts_archive else list(catalog.stored):
+        let_others_run()
+        book = catalog.book(symbol)
+        instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
+        if book.archived is not None and settlement is not None and contract is not None:
+            _check_contract(state, book, settlement, contract)
         has_positions = instrument.max_position is None or instrument.quote_asset is not None
         require(has_positions, f"{book.symbol}: only an instrument with assets limits positions")
         if instrument.question is not None:
             is_answer = instrument.width == WINNING_PRICE and book.symbol.startswith(f"{instrument.question}-")
             require(is_answer, f"{book.symbol}: an answer is a contract that is named after its question")
-            results.setdefault(instrument.question, []).append(book.settlement_price)
+            if instrument.question not in results:
+                answers = catalog.questions[instrument.question]
+                results[instrument.question] = [catalog.book(answer).settlement_price for answer in answers]
     for question, prices in results.items():
         total = sum([price or 0 for price in prices])
         require(total == (0 if None in prices else WINNING_PRICE), f"{question}: the results add up to 1, or are all 0")

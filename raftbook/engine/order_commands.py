@@ -259,7 +259,7 @@ def cancel_order(state: State, request: Request) -> Order | bytes | None:
         return refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
     if not isinstance(known, Order):
         return refuse_change(state, CANCEL_REJECTED, _UNKNOWN_ORDER, known)
-    book = state.books[known.listing.symbol]
+    book = state.live_books[known.listing.symbol]
     if book.refuses_cancels:
         return refuse_change(state, CANCEL_REJECTED, Reason.INSTRUMENT_CLOSED, known)
     end_order(known, CANCELED, _REQUESTED, book, state.registry, state.writer)
@@ -272,8 +272,8 @@ def cancel_all(state: State, command: CancelAll) -> None:
     Orders stay where cancels are refused. If the command names such a symbol, or one that is unknown or has ended, it
     is refused (as FIX MsgType r does), so that nobody takes a misspelt symbol for an empty book.
     """
-    books = state.books
-    named = None if command.symbol is None else books.get(command.symbol)
+    books = state.live_books
+    named = None if command.symbol is None else state.catalog.find(command.symbol)
     if command.symbol is not None and named is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
@@ -304,7 +304,7 @@ def replace_order(state: State, request: Request) -> Order | bytes | None:
     registry, writer = state.registry, state.writer
     if registry.level5 is not None and registry.level5.is_ending(known):
         return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known, "the order has expired or was canceled")
-    book = state.books[known.symbol]
+    book = state.live_books[known.symbol]
     if book.phase not in (TRADING, AUCTION):
         return refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
     terms = judge_replace(request, known, book, state.writer.time)
@@ -414,10 +414,10 @@ def refuse_change(
     """Of a cancel or replace; `known` is the order that it names, and stays as it is."""
     book = None
     if isinstance(known, Order):
-        book = state.books[known.symbol]
+        book = state.live_books[known.symbol]
     elif known is not None:
         at = field_at(known, _SYMBOL_AT)
-        book = state.books[text_at(known, at).decode()]
+        book = state.catalog.book(text_at(known, at).decode())
         if reason is _UNKNOWN_ORDER:
             at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # Each word has one byte.
             detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]

@@ -62,7 +62,7 @@ def set_new_order(
     request = state.request
     request.begin_plain(NEW_ORDER)
     name = _text("symbol", symbol)
-    request.book = book = state.books.get(name)
+    request.book = book = state.catalog.find(name)
     request.symbol = _new_symbol(name) if book is None else book.symbol
     _set_account(state, account)
     _set_client_order_id(state, client_order_id)

@@ -29,7 +29,7 @@ def symbol_of(question: str, answer: str) -> str:
 
 
 def add_question(state: State, command: AddQuestion) -> None:
-    """O(instruments)."""
+    """O(answers)."""
     instruments = _instruments_of(state, command)
     if isinstance(instruments, Refusal):
         state.refuse(instruments.reason, instruments.detail)
@@ -74,7 +74,7 @@ def _instruments_of(state: State, command: AddQuestion) -> list[Instrument] | Re
 
 
 def settle_question(state: State, command: SettleQuestion) -> None:
-    """O(instruments), and what it costs to end the answers."""
+    """O(answers), and what it costs to end the answers."""
     prices = settlement_prices(state, command)
     if isinstance(prices, Refusal):
         state.refuse(prices.reason, prices.detail)

@@ -279,7 +279,7 @@ def _carry_out(state: State, sessions: Sessions, session: Session, command: Requ
         return _new_list(state, session, inner)
     if isinstance(inner, CancelAll) and _may_act_for(session, inner.account):
         state.refusal = CANCEL_REJECTED
-        book = state.books.get(inner.symbol or "")
+        book = state.catalog.find(inner.symbol or "")
         if state.is_late(inner.not_after):
             state.refuse(Reason.SUBMISSION_EXPIRED, None, book)
         else:

@@ -1,8 +1,9 @@
 # Compiled with mypyc.
 """Snapshots: the whole state of an exchange as plain values, and back.
 
-A snapshot is nested lists of integers, strings, booleans and None. Closed orders and the reports of sessions
-may be bytes. It is canonical: equal states give equal snapshots. vocabulary/snapshot_rows.py declares its shape.
+A snapshot is nested lists of integers, strings, booleans and None. Closed orders, archived instruments and the
+reports of sessions may be bytes. It is canonical: equal states give equal snapshots.
+vocabulary/snapshot_rows.py declares its shape.
 
 The version is the feature level plus 2, so a release refuses what it does not know. At level 1, a snapshot without API
 keys has version 2, which older releases read too. From level 2 on, it has the nodes.
@@ -55,6 +56,7 @@ from raftbook.vocabulary.snapshot_rows import (
     BalanceRow,
     BookRow,
     ExchangeRow,
+    InstrumentRow,
     LimitsRow,
     ListedRow,
     MoneyRow,
@@ -63,7 +65,9 @@ from raftbook.vocabulary.snapshot_rows import (
     PositionRow,
     RefusedListRow,
     RefusedOrderRow,
+    ScheduleRow,
     VenueRow,
+    decode_archived,
     plain,
     read_row,
     write_row,
@@ -110,7 +114,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
     # If a test has set another bound, the snapshot must have it.
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
     closed_rows: list[PlainValue] = []
-    known_net_quantity = dict.fromkeys(state.books, 0)
+    known_net_quantity = dict.fromkeys(state.catalog.stored, 0)
     cursor, keeps_bytes = Cursor(), level >= CLOSED_BYTES_LEVEL
     for name, queue in sorted(closed.queues.items()):
         rows: list[PlainValue] = []
@@ -131,7 +135,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [[origin, sequence] for origin, sequence in sorted(state.watermarks.items())],
         [
             _book_to_list(state, book, known_net_quantity[book.symbol], turns.get(book.symbol))
-            for book in state.books.values()
+            for book in state.catalog.unarchived()
         ],
         closed_rows,
         [_refused_order_to_list(refused, level) for refused in state.refused_orders],
@@ -142,6 +146,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [sessions.last_id, rows_of_sessions(sessions, level)] if has_sessions else None,
         _limits_of(state),
         plain(state.adjustments.records, level) or None,
+        [packed for packed in state.catalog.stored.values() if isinstance(packed, bytes)] or None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -202,6 +207,7 @@ def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: Plain
         unfinished,
         correctable,
         (contract is not None and contract.is_ruled_out) or None,
+        book.kept_until or None,
     ]
     return None if all(field in (None, []) for field in fields) else write_row(VenueRow, fields, level)
 
@@ -222,7 +228,8 @@ def _refused_order_to_list(refused: RefusedOrder, level: int) -> PlainValue:
 
 def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
     """A MoneyRow. None if all its lists are empty, and there are no old invitations or sessions."""
-    funds, books, level = state.funds, state.books, state.feature_level
+    funds, level = state.funds, state.feature_level
+    books = {book.symbol: book for book in state.catalog.unarchived()}
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
     lists: list[object] = [
         [AssetRow(**record._asdict(), came_in=funds.came_in[asset]) for asset, record in funds.assets.items()],
@@ -319,15 +326,11 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _restore_limits(state, row.account_limits)
     _restore_adjustments(state, row.adjustments)
 
-    own_fees: dict[str, dict[str, Fees]] = {}
     money = row.money
-    if money is not None:
-        _restore_accounts(state, money)
-        for fees in money.own_fees:
-            own_fees.setdefault(fees.symbol, {})[fees.account] = Fees(fees.maker_fee, fees.taker_fee)
+    own_fees = {} if money is None else _restore_accounts(state, money)
     read_orders = partial(_restore_orders, state, use_up)
     waiting: list[Order] = []
-    for book in row.books:
+    for book in _between_archived(state, row, trust_closed):
         waiting += _restore_book(state, read_orders, book, own_fees.get(book.instrument.symbol, {}))
     _restore_unpaid(state, row.books)
     known: _ByOrderId[Order | bytes] = _ByOrderId()
@@ -341,6 +344,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     if row.sessions is not None:
         restore_sessions(state, sessions, *row.sessions)
     _restore_groups(state, sessions, row.books, live)
+    _retire_ended(state)
     if _money_of(state, sessions) != plain(money, level):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
@@ -391,8 +395,8 @@ def _restore_adjustments(state: State, rows: list[object] | None) -> None:
         state.adjustments.add(AdjustmentRecord._make(values))
 
 
-def _restore_accounts(state: State, money: MoneyRow) -> None:
-    """What accounts have and may do."""
+def _restore_accounts(state: State, money: MoneyRow) -> dict[str, dict[str, Fees]]:
+    """Restores what accounts have and may do. Returns their own fees, by symbol and account."""
     funds, registry, level = state.funds, state.registry, state.feature_level
     for of_asset in money.assets:
         funds.add_asset(AssetRecord._make([getattr(of_asset, field) for field in AssetRecord._fields]))
@@ -410,6 +414,10 @@ def _restore_accounts(state: State, money: MoneyRow) -> None:
     for fields in money.transfers:
         let_others_run()
         funds.remember(read_row(AnsweredTransfer, fields, level))
+    own_fees: dict[str, dict[str, Fees]] = {}
+    for fees in money.own_fees:
+        own_fees.setdefault(fees.symbol, {})[fees.account] = Fees(fees.maker_fee, fees.taker_fee)
+    return own_fees
 
 
 def _restore_keys(keys: ApiKeys, most_keys: int, rows: list[KeyRow]) -> None:
@@ -437,7 +445,7 @@ def _restore_orders(state: State, use_up: bool, rows: object) -> list[Order]:
     orders, request = [], OrderRequest()
     for fields in _each(rows, use_up):
         row = _read_order(state, fields)
-        listing = state.books[row.symbol].listing
+        listing = state.catalog.book(row.symbol).listing
         orders.append(order_of(row, request, listing, state.registry.account(row.account)))
     return orders
 
@@ -445,9 +453,9 @@ def _restore_orders(state: State, use_up: bool, rows: object) -> list[Order]:
 def _read_order(state: State, fields: object) -> OrderRow:
     let_others_run()
     row = read_row(OrderRow, fields, state.feature_level)
-    if row.symbol not in state.books:
+    if row.symbol not in state.catalog.stored:
         raise ValueError(f"snapshot: order {row.order_id} belongs to an unknown instrument, {row.symbol!r}")
-    is_backed = row.status in LIVE_STATUSES and state.books[row.symbol].listing.settlement is not None
+    is_backed = row.status in LIVE_STATUSES and state.catalog.book(row.symbol).listing.settlement is not None
     if (row.maker_fee is None) is is_backed or (row.taker_fee is None) is is_backed:
         raise ValueError(f"snapshot: order {row.order_id} has fees only if it is live and backed by money")
     for value in cast("Sequence[object]", fields)[_TAIL:]:
@@ -456,11 +464,49 @@ def _read_order(state: State, fields: object) -> OrderRow:
     return row
 
 
-def _restore_book(
-    state: State, read_orders: Callable[[object], list[Order]], row: BookRow, own_fees: dict[str, Fees]
-) -> list[Order]:
-    """Returns the orders that wait in the book."""
-    instrument = Instrument(*row.instrument)
+def _between_archived(state: State, row: ExchangeRow, is_trusted: bool) -> Iterator[BookRow]:
+    """Restores the archive. It yields each other book when the next place is that book's."""
+    if row.archive is not None and len(row.archive) == 0:
+        raise ValueError("snapshot: the archive is empty")
+    catalog, level, books = state.catalog, state.feature_level, row.books[::-1]
+    for packed in row.archive or []:
+        let_others_run()
+        if type(packed) is not bytes:
+            raise ValueError("snapshot: an archived instrument must be bytes")
+        archived = decode_archived(packed)
+        while books and len(catalog.stored) < archived.place:
+            yield books.pop()
+        if len(catalog.stored) != archived.place:
+            raise ValueError("snapshot: the places of the instruments do not count up from 0")
+        if not is_trusted:
+            instrument = _read_instrument(state, read_row(InstrumentRow, plain(archived.instrument, level), level))
+            if archived.schedule is not None:
+                _read_schedule(state, instrument.symbol, read_row(ScheduleRow, plain(archived.schedule, level), level))
+        try:
+            catalog.add_archived(packed, archived)
+        except KeyError as error:
+            raise ValueError(f"snapshot: an archived instrument has an unknown asset, {error}") from error
+    while books:
+        yield books.pop()
+
+
+def _retire_ended(state: State) -> None:
+    for book in list(state.live_books.values()):
+        if book.is_over and not state.registry.groups_of(None, book.symbol):
+            let_others_run()
+            state.catalog.retire(book, book.kept_until)
+
+
+def _read_schedule(state: State, symbol: str, row: ScheduleRow) -> Schedule:
+    schedule = Schedule(*row)
+    fault = fault_of_schedule(schedule, state.feature_level)
+    if fault is not None:
+        raise ValueError(f"snapshot: the schedule of {symbol}: {fault}")
+    return schedule
+
+
+def _read_instrument(state: State, row: InstrumentRow) -> Instrument:
+    instrument = Instrument(*row)
     symbol = instrument.symbol
     if symbol in state.books:
         raise ValueError(f"snapshot: instrument {symbol} occurs twice")
@@ -475,7 +521,14 @@ def _restore_book(
     for asset in assets:
         if asset is not None and asset not in state.funds.assets:
             raise ValueError(f"snapshot: instrument {symbol} has an unknown asset, {asset!r}")
-    book = state.open_book(instrument)
+    return instrument
+
+
+def _restore_book(
+    state: State, read_orders: Callable[[object], list[Order]], row: BookRow, own_fees: dict[str, Fees]
+) -> list[Order]:
+    """Returns the orders that wait in the book."""
+    book = state.open_book(_read_instrument(state, row.instrument))
     if book.listing.settlement is not None:
         book.listing.settlement.own_fees.update(own_fees)
     book.phase = int(row.status)
@@ -484,7 +537,7 @@ def _restore_book(
     book.last_trade = NONE if row.last_price is None else row.last_price
     book.indication = Indication(*row.indication)
     if book.phase == AUCTION:
-        state.writer.auctions[symbol] = book
+        state.writer.auctions[book.symbol] = book
         book.indicated_sequence = book.sequence
     book.recorder.is_on = False  # No entry adds these orders.
     waiting = _restore_waiting(book, read_orders, row)
@@ -498,12 +551,9 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
     settlement, contract, level = book.listing.settlement, book.listing.contract, state.feature_level
     book.volatile_since = NONE if row.volatile_since is None else row.volatile_since
     book.halt = None if row.halt is None else Halt(*row.halt)
+    book.kept_until = row.kept_until or 0
     if row.schedule is not None:
-        schedule = Schedule(*row.schedule)
-        fault = fault_of_schedule(schedule, level)
-        if fault is not None:
-            raise ValueError(f"snapshot: the schedule of {book.symbol}: {fault}")
-        keep_schedule(state, book, schedule)
+        keep_schedule(state, book, _read_schedule(state, book.symbol, row.schedule))
         plan(state, book)
     if settlement is not None and contract is not None:
         contract.settlement_price = row.settlement_price
@@ -611,7 +661,9 @@ def _restore_closed(
             order_id, symbol, bought = _what_was_bought(cursor, closed)
             known.add(order_id, closed)
             registry.closed.restore(closed, registry.accounts)
-            state.books[symbol].listing.closed_net_quantity += bought
+            book = state.catalog.stored[symbol]
+            if not isinstance(book, bytes):
+                book.listing.closed_net_quantity += bought
         except LookupError as error:
             raise ValueError("snapshot: a closed order is cut off, or belongs to an unknown instrument") from error
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 def add_instrument(state: State, command: AddInstrument) -> None:
     """An instrument trades from its first moment. One that has no assets can be given them later. O(1)."""
     writer = state.writer
-    book = state.books.get(command.symbol)
+    book = state.catalog.find(command.symbol)
     if book is not None and not _may_get_assets(book, command):
         state.refuse(Reason.INSTRUMENT_EXISTS, None, book)
         return
@@ -89,7 +89,7 @@ def _without_assets(instrument: Instrument) -> Instrument:
 
 def named_book(state: State, symbol: str) -> OrderBook | None:
     """The book that the command at work names. If it is unknown or has ended, this refuses the command."""
-    book = state.books.get(symbol)
+    book = state.catalog.find(symbol)
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
     elif book.phase == ENDED:

@@ -90,14 +90,14 @@ class MoneyTotals(NamedTuple):
 
 
 def money_totals(state: State) -> MoneyTotals:
-    """O(instruments). `balances` is empty: that is a large read, so the caller adds the `amounts_of` each account."""
+    """O(live books). `balances` is empty: that is a large read, so the caller adds the `amounts_of` each account."""
     exchange = state.exchange
     totals = MoneyTotals(
         Counter(exchange.funds.came_in), Counter(), Counter(), Counter(exchange.funds.credit), Counter()
     )
-    for book in exchange.books.values():
+    for book in exchange.live_books.values():
         if (settlement := book.listing.settlement) is not None and settlement.contract is not None:
             totals.collateral[settlement.quote_asset] += settlement.contract.collateral
-    for account in {instrument.fee_account for instrument in exchange.instruments.values()}:
-        totals.fee_balances.update(dict(amounts_of(state, account or "")))
+    for account in exchange.catalog.fee_accounts:
+        totals.fee_balances.update(dict(amounts_of(state, account)))
     return totals

@@ -34,8 +34,8 @@ def with_terms(state: State, command: CorrectTrade, trade: Trade) -> CorrectTrad
 
 
 def kept_trade(state: State, trade_id: int) -> Trade | None:
-    """The trade, if a book still keeps it. O(instruments)."""
-    for book in state.exchange.books.values():
+    """The trade, if a live book still keeps it. O(live books)."""
+    for book in state.exchange.live_books.values():
         place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
         if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:
             return trade

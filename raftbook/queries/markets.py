@@ -133,7 +133,7 @@ def kept_trades(state: State, symbol: str) -> tuple[list[bytes], bool]:
     """
     book = state.exchange.books.get(symbol)
     kept = [] if book is None else book.trades[-TRADES_KEPT:]
-    return kept, len(kept) < TRADES_KEPT
+    return kept, len(kept) < TRADES_KEPT and (book is None or not book.has_dropped_trades)
 
 
 def recent_trades(state: State, symbol: str, from_trade_id: int | None = None, limit: int | None = None) -> list[Trade]:

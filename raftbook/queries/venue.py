@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from raftbook.engine.nodes import keys_of_voters, voters_version
@@ -33,9 +34,19 @@ def feature_level_of(state: State) -> int:
     return state.exchange.feature_level
 
 
-def instruments_of(state: State) -> dict[str, Instrument]:
-    """The instruments by symbol, oldest first. This is not a copy, and neither are the assets and the keys."""
+def instruments_of(state: State) -> Mapping[str, Instrument]:
+    """All instruments by symbol, also ended ones, oldest first. This is not a copy, nor are the assets and keys."""
     return state.exchange.instruments
+
+
+def fee_accounts_of(state: State) -> Collection[str]:
+    """The accounts that get the fees of an instrument, or once did."""
+    return state.exchange.catalog.fee_accounts.keys()
+
+
+def quote_assets_of(state: State) -> Collection[str]:
+    """The assets in which an instrument is quoted, or once was."""
+    return state.exchange.catalog.quote_assets.keys()
 
 
 def assets_of(state: State) -> dict[str, AssetRecord]:

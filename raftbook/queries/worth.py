@@ -10,16 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 from fractions import Fraction
 from itertools import islice
 from math import lcm
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from raftbook.engine.archive import priced_trades
 from raftbook.engine.contracts import position_record
 from raftbook.queries import State
-from raftbook.queries.markets import is_corrected, kept_trades
 from raftbook.vocabulary.codes import ENDED
-from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import POWERS_OF_TEN, fine_units
-
-TRADES_OF_A_PRICE: Final = 100
 
 
 class Worth(NamedTuple):
@@ -36,11 +33,11 @@ class Held(NamedTuple):
     positions: dict[str, int]
 
 
-def held_by(state: State, account: str, contracts: Iterable[str]) -> Held:
-    """Returns the balances of an account, and its open positions in these contracts."""
+def held_by(state: State, account: str) -> Held:
+    """Returns the balances of an account, and its open positions. O(live books)."""
     positions = {}
-    for symbol in contracts:
-        contract = state.exchange.books[symbol].listing.contract
+    for symbol, book in state.exchange.live_books.items():
+        contract = book.listing.contract
         if contract is not None and (position := contract.positions.get(account)) and position.quantity:
             positions[symbol] = position.quantity
     return Held({one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}, positions)
@@ -54,11 +51,8 @@ def median_price(state: State, symbol: str) -> int | None:
     all of them together.
     """
     quantities: Counter[int] = Counter()
-    newest_first = map(decode_trade, reversed(kept_trades(state, symbol)[0]))
-    standing = (one for one in newest_first if not is_corrected(state, one.trade_id))
-    counted = islice((one for one in standing if one.maker_account != one.taker_account), TRADES_OF_A_PRICE)
-    for trade in reversed(list(counted)):
-        quantities[trade.price] += trade.quantity
+    for _, price, quantity in priced_trades(state.exchange, state.exchange.books[symbol]):
+        quantities[price] += quantity
     total, below, medians = quantities.total(), 0, []
     for price, quantity in sorted(quantities.items()):
         if 2 * below <= total <= 2 * (below + quantity):
@@ -68,7 +62,26 @@ def median_price(state: State, symbol: str) -> int | None:
 
 
 def _moment_of(state: State, symbol: str) -> object:
-    return state.exchange.books[symbol].trades[-1:], len(state.exchange.adjustments.records)
+    book = state.exchange.live_books.get(symbol)
+    return None if book is None else book.trades[-1:], len(state.exchange.adjustments.records)
+
+
+def priced_symbols(state: State) -> list[str]:
+    """The symbols whose medians Prices usually needs: the live ones, and the first ended market of each pair."""
+    ended = state.exchange.catalog.ended_markets.values()
+    return [*state.exchange.live_books, *(markets[0][1] for markets in ended)]
+
+
+def _markets(state: State, median_of: Callable[[State, str], int | None]) -> list[str]:
+    """The markets between two assets that can set a price: the open ones, then the ended ones, each oldest first."""
+    found = [
+        (book.phase == ENDED, book.place, symbol)
+        for symbol, book in state.exchange.live_books.items()
+        if book.instrument.base_asset is not None
+    ]
+    for markets in state.exchange.catalog.ended_markets.values():
+        found += islice(((True, place, symbol) for place, symbol in markets if median_of(state, symbol)), 1)
+    return [symbol for _, _, symbol in sorted(found)]
 
 
 class Medians:
@@ -76,6 +89,9 @@ class Medians:
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[object, int | None]] = {}
+
+    def keep_only(self, symbols: Iterable[str]) -> None:
+        self._known = {symbol: self._known[symbol] for symbol in symbols if symbol in self._known}
 
     def is_known(self, state: State, symbol: str) -> bool:
         return symbol in self._known and self._known[symbol][0] == _moment_of(state, symbol)
@@ -97,18 +113,20 @@ class Prices:
         exchange = state.exchange
         self.asset, self.decimals = asset, exchange.assets[asset].decimals
         self.markets: dict[str, str] = {}
+        self._books = exchange.books
         self._contracts = {
-            symbol: (book, median_of(state, symbol) if book.settlement_price is None else book.settlement_price)
-            for symbol, book in exchange.books.items()
+            symbol: median_of(state, symbol) if book.settlement_price is None else book.settlement_price
+            for symbol, book in exchange.live_books.items()
             if book.instrument.is_contract
         }
         rates: dict[str, list[tuple[str, Fraction, str]]] = defaultdict(list)
-        for book in sorted(exchange.books.values(), key=lambda book: book.phase == ENDED):
-            base, quote = book.instrument.base_asset, book.instrument.quote_asset
-            if base is not None and quote is not None and (median := median_of(state, book.symbol)) is not None:
-                rate = Fraction(median, POWERS_OF_TEN[book.instrument.price_decimals])
-                rates[quote].append((base, rate, book.symbol))
-                rates[base].append((quote, 1 / rate, book.symbol))
+        for symbol in _markets(state, median_of):
+            instrument = exchange.instruments[symbol]
+            base, quote = instrument.base_asset, instrument.quote_asset
+            if base is not None and quote is not None and (median := median_of(state, symbol)) is not None:
+                rate = Fraction(median, POWERS_OF_TEN[instrument.price_decimals])
+                rates[quote].append((base, rate, symbol))
+                rates[base].append((quote, 1 / rate, symbol))
         prices, reached = {asset: Fraction(1)}, [asset]
         for known in reached:  # The loop also visits the assets that it appends.
             for other, rate, symbol in rates[known]:
@@ -126,7 +144,8 @@ class Prices:
         """
         amounts = Counter(held.balances)
         for symbol, quantity in held.positions.items():
-            book, price = self._contracts[symbol]
+            book = self._books[symbol]
+            price = self._contracts.get(symbol, book.settlement_price)  # It may have been paid since `held` was read.
             if price is None:
                 amounts[f"contract {symbol}"] = quantity
             else:
@@ -149,7 +168,7 @@ class AccountWorth(NamedTuple):
 
 
 def account_worth(state: State, account: str, prices: Prices) -> AccountWorth:
-    held = held_by(state, account, state.exchange.books)
+    held = held_by(state, account)
     return AccountWorth(
         prices.worth(prices.amounts(held)),
         {asset: prices.worth({asset: amount}) for asset, amount in held.balances.items()},

@@ -256,7 +256,8 @@ class Mirror:
         if symbol not in exchange.books:
             self._books.append(exchange.open_book(Instrument(symbol, 0, 0, 1, 1)))
         listing = exchange.books[symbol].listing
-        exchange.instruments[symbol] = listing.instrument = instrument
+        listing.instrument = instrument
+        exchange.catalog.index(instrument)
         if instrument.is_contract and not listing.is_contract:
             listing.is_contract, listing.contract = True, Contract(instrument, 0)
         return exchange.books[symbol]

@@ -24,7 +24,7 @@ from typing import (
     get_type_hints,
 )
 
-from msgspec import Meta, Struct, ValidationError, convert, defstruct
+from msgspec import Meta, Struct, ValidationError, convert, defstruct, msgpack
 
 from raftbook.vocabulary import fields
 from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
@@ -272,7 +272,8 @@ class VenueRow(NamedTuple):
     trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
 
     `unfinished` is what feature level 5 has left to do (engine/trading/level5.py). While a settlement can be
-    corrected, `correctable` has the log time until when, and the positions that were not zero.
+    corrected, `correctable` has the log time until when, and the positions that were not zero. An ended book is not
+    archived before the log time `kept_until`.
     """
 
     schedule: ScheduleRow | None
@@ -284,6 +285,7 @@ class VenueRow(NamedTuple):
     unfinished: Annotated[tuple[bool, list[tuple[Positive, Reason]]], Added(5)] | None = None
     correctable: Annotated[tuple[Natural, list[tuple[_Account, _AnyAmount]]], Added(6)] | None = None
     is_ruled_out: Annotated[bool, Added(6)] | None = None
+    kept_until: Annotated[Positive, Added(7)] | None = None
 
 
 class BookRow(_Row):
@@ -310,6 +312,30 @@ class BookRow(_Row):
     due_lists: Annotated[list[Positive], Added(4)] | None = None
     best_prices: Annotated[list[tuple[Positive, Natural]], Added(4)] | None = None
     venue: Annotated[VenueRow, Added(4)] | None = None
+
+
+class ArchivedRow(_Row):
+    """An archived instrument. The exchange and its snapshots keep this row as MessagePack.
+
+    `place` counts the instruments that were added before it. `own_fees` has accounts with their maker and taker fee,
+    sorted. Only a contract that was settled after it was archived has a `correctable_until`. A market between two
+    assets has `priced_trades`: the id, price and quantity of the trades that give it its value.
+    """
+
+    place: Natural
+    instrument: Instrument
+    sequence: Positive
+    last_price: Natural | None
+    schedule: Schedule | None
+    own_fees: list[tuple[_Account, _MakerFee, _TakerFee]]
+    settlement_price: Natural | None
+    is_ruled_out: bool
+    correctable_until: Natural | None
+    priced_trades: list[tuple[Positive, Positive, Positive]]
+
+
+decode_archived: Final = msgpack.Decoder(ArchivedRow).decode
+"""Raises ValueError. It checks only the types of the instrument and the schedule."""
 
 
 class BalanceRow(NamedTuple):
@@ -405,6 +431,7 @@ class ExchangeRow(_Row):
     known, each with the log time since when, the oldest first. It is left out if there are none, and no field follows.
     `sessions` is the last session id, and a SessionRow for each session by id. It is left out if there never was one.
     `adjustments` has an AdjustmentRow for each, by id. It is left out if there are none.
+    `archive` has the bytes of each ArchivedRow, by place, and is left out without any. `books` fill the other places.
     """
 
     version: int
@@ -424,6 +451,7 @@ class ExchangeRow(_Row):
     sessions: Annotated[tuple[Positive, list[Any]], Added(4)] | None = None
     account_limits: Annotated[LimitsRow, Added(6)] | None = None
     adjustments: Annotated[list[Any], Added(6)] | None = None
+    archive: Annotated[list[Any], Added(7)] | None = None
 
 
 class TradesRow(_Row):

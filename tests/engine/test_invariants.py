@@ -82,7 +82,9 @@ class TestCheck:
             ),
             ("registry.accounts['bob'].closed_orders = registry.closed.of('dave')", "it knows its closed orders"),
             ("registry.closed.kept = 0", "bounded memory"),
-            ("exchange.instruments.clear()", "every instrument has one book"),
+            ("exchange.live_books.clear()", "a book is live until it has ended"),
+            ("exchange.books['ACME'].kept_until = 1", "no live book waits to be archived"),
+            ("exchange.catalog.waiting.append((0, 0, 'ACME'))", "each ended book waits to be archived"),
             ("exchange.watermarks['n1.1'] = 0", "an origin is known from its first"),
             ("exchange.writer.ticked()", "no event is left over"),
             ("book.sequence = 0", "the first event is the instrument's own"),
@@ -269,7 +271,6 @@ class TestCheck:
 
         def limit_acme(max_open_orders):
             acme.listing.instrument = acme.instrument._replace(max_open_orders=max_open_orders)
-            exchange.instruments["ACME"] = acme.instrument
 
         def change_key(key_id, **changes):
             exchange.api_keys.records[key_id] = exchange.api_keys.records[key_id]._replace(**changes)
@@ -399,7 +400,7 @@ class TestCheck:
             ("order('pair-1').held = 1", "its list holds for it"),
             ("order('pair-1').order_list.held_base += 1", "list 8: it holds what it needs"),
             (
-                "exchange.instruments['SHUT'] = shut.listing.instrument = shut.instrument._replace(fee_asset=RECEIVED)",
+                "shut.listing.instrument = shut.instrument._replace(fee_asset=RECEIVED)",
                 "only an instrument with assets has a fee asset",
             ),
             ("acme.listing.settlement.base_decimals = -1", "are whole units of their assets"),
@@ -462,7 +463,7 @@ class TestCheck:
         contract = power.listing.contract
 
         def lot_of_two():
-            exchange.instruments["POWER"] = power.listing.instrument = power.instrument._replace(lot_size=2)
+            power.listing.instrument = power.instrument._replace(lot_size=2)
 
         def end_power():
             power.change_status(TradingStatus.ENDED)
@@ -508,7 +509,7 @@ class TestCheck:
 
         def change(symbol, **changes):
             listing = exchange.books[symbol].listing
-            exchange.instruments[symbol] = listing.instrument = listing.instrument._replace(**changes)
+            listing.instrument = listing.instrument._replace(**changes)
 
         names = {"exchange": exchange, "records": exchange.adjustments.records, "change": change}
         exec(broken, names | {"ann": exchange.books["RACE-ANN"].listing.contract})

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftbook.engine import CancelOrder, Malformed, NewOrder, Number, ReplaceOrder
+from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, ReplaceOrder
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, OTHER, Request
@@ -24,7 +24,7 @@ NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE
 
 def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
     """The bytes before and after the command must not matter."""
-    request = Request({}, OrderRegistry(1), FeatureLevel(level))
+    request = Request(Exchange().catalog, OrderRegistry(1), FeatureLevel(level))
     request.least_price = BELOW_ZERO if level >= VENUE_LEVEL else 1
     try:
         number = request.read(before + raw + after, len(before), len(before) + len(raw), None)

@@ -52,8 +52,8 @@ def test_a_check_of_the_state_leaves_turns_for_every_account_every_order_and_eve
     sides = [side for book in exchange.books.values() for side in (book.bids, book.asks)]
     levels = sum(len(list(side.best_levels())) + 1 for side in sides)  # And those without a price.
     assert live_orders(exchange) > 50
-    # All orders; the open ones of each account (twice), group and queue; each queue; each book's four trees.
-    of_orders = len(exchange.registry.orders) + 4 * live_orders(exchange) + levels + 4 * len(exchange.books)
+    # All orders; the open ones of each account (twice), group and queue; each queue; each book and its four trees.
+    of_orders = len(exchange.registry.orders) + 4 * live_orders(exchange) + levels + 5 * len(exchange.books)
     assert turns_of(exchange.check) == of_orders + len(exchange.registry.accounts)
 
 

@@ -81,10 +81,17 @@ class Proposer:
     @property
     def due_at(self) -> float:
         """When an empty entry is due, on `clock`."""
-        next_expiry = self._replica.state.exchange.next_expiry
-        if next_expiry is None or self._raft.in_flight > 0 or not self._may_propose:
+        next_work = self._next_work
+        if next_work is None or self._raft.in_flight > 0 or not self._may_propose:
             return float("inf")
-        return self._clock() + self._wait_for_empty_entry_s(next_expiry)
+        return self._clock() + self._wait_for_empty_entry_s(next_work)
+
+    @property
+    def _next_work(self) -> int | None:
+        """The log time at which the exchange next has something to do without a command."""
+        exchange = self._replica.state.exchange
+        expiry, archiving = exchange.next_expiry, exchange.next_archiving
+        return expiry if archiving is None or (expiry is not None and expiry < archiving) else archiving
 
     def review(self, *, has_learners: bool) -> None:
         """Proposes what the nodes of the cluster need. Call it with each report."""
@@ -117,16 +124,16 @@ class Proposer:
                 entered_at = [run.origin.rpartition(".")[0] for run in runs]
                 entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
                 self._raft.as_leader.propose(entry, entered_at)
-            next_expiry = exchange.next_expiry
-            if next_expiry is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_expiry) <= 0:
+            next_work = self._next_work
+            if next_work is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_work) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
                 self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), []))
 
-    def _wait_for_empty_entry_s(self, next_expiry: int) -> float:
+    def _wait_for_empty_entry_s(self, next_work: int) -> float:
         """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
-        if not self._replica.state.exchange.has_unfinished_work:
-            return (next_expiry - self._agreed_clock_ns()) / _NS
+        if next_work > self._replica.state.exchange.time:
+            return (next_work - self._agreed_clock_ns()) / _NS
         if self._pause_after != self._replica.state.index:
             self._pause_after, self._pause_ends_at = self._replica.state.index, self._clock() + WORK_PAUSE_S
         return self._pause_ends_at - self._clock()

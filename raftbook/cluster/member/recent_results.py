@@ -64,13 +64,14 @@ class _Stored(NamedTuple):
 
 def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryResult]) -> bytes:
     """`past` is that of the feed of `state`, and `reported` are the results whose reports are kept. O(their size)."""
-    instruments = [book.instrument for book in state.exchange.books.values()]
-    places = {id(instrument): place for place, instrument in enumerate(instruments)}
+    places = {id(book.instrument): book.place for book in state.exchange.live_books.values()}
+    earlier: list[Instrument] = []
 
     def touched_row(one: Touched) -> _TouchedRow:
-        place = places.setdefault(id(one.instrument), len(instruments))
-        if place == len(instruments):
-            instruments.append(one.instrument)
+        next_place = len(state.exchange.books) + len(earlier)
+        place = places.setdefault(id(one.instrument), next_place)
+        if place == next_place:
+            earlier.append(one.instrument)
         where = one.symbol, one.first_sequence, one.last_sequence
         return _TouchedRow(*where, place, one.phase, one.indication, one.settlement_price, one.changes, one.trades)
 
@@ -85,7 +86,6 @@ def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryR
         symbol: (None if start.before is None else touched_row(start.before), start.log_time, start.last_trade)
         for symbol, start in past.symbols.items()
     }
-    earlier = instruments[len(state.exchange.books) :]
     stored = _Stored(state.chain_digest, results, past.held_from, symbols, past.tapes_from, past.tapes, earlier)
     return bytes([VERSION]) + msgspec.msgpack.encode(stored)
 
@@ -97,10 +97,11 @@ def decode_recent(raw: bytes, state: StateMachine) -> FeedPast:
     stored = msgspec.msgpack.decode(memoryview(raw)[1:], type=_Stored)  # Its DecodeError is a ValueError.
     if stored.chain_digest != state.chain_digest:
         raise ValueError("they belong to another log")
-    instruments = [book.instrument for book in state.exchange.books.values()] + stored.earlier_instruments
+    instruments = state.exchange.instruments
 
     def touched_of(row: _TouchedRow) -> Touched:
-        instrument = instruments[row.instrument]
+        beyond = row.instrument - len(instruments)
+        instrument = instruments[row.symbol] if beyond < 0 else stored.earlier_instruments[beyond]
         one = Touched(row.symbol, row.first_sequence, row.last_sequence, instrument, row.phase, row.indication)
         one.settlement_price, one.changes, one.trades = row.settlement_price, row.changes, row.trades
         return one

@@ -32,7 +32,7 @@ from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.state.recorder import ChangeRecorder
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.trail import Trail
-from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
+from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, ENDED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.execution import Touched
 from raftbook.vocabulary.types import MAX_INTEGER, TradingStatus
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import Order, OrderList
     from raftbook.engine.state.recorder import TapeWriter
     from raftbook.vocabulary.records import Halt, Instrument
+    from raftbook.vocabulary.snapshot_rows import ArchivedRow
 
 _NOT_RECORDED: Final = ChangeRecorder()
 """For the queues that the market does not see: those of stops, and of orders without a price."""
@@ -194,9 +195,13 @@ class OrderBook:
     `place` counts the instruments that were added before it. It has a `calendar` if it has a schedule. During a
     volatility auction, `volatile_since` is the log time at which that began.
     From feature level 5 on, a halted book has a `halt`.
+
+    A book that `is_over` is not archived before the log time `kept_until`. `archived` is the row from which it was
+    unpacked, if it was (catalog.py).
     """
 
     __slots__ = (
+        "archived",
         "asks",
         "bids",
         "buy_trail",
@@ -208,6 +213,7 @@ class OrderBook:
         "inactive",
         "indicated_sequence",
         "indication",
+        "kept_until",
         "last_arrival",
         "last_trade",
         "listing",
@@ -229,6 +235,8 @@ class OrderBook:
     def __init__(self, instrument: Instrument, place: int, tape: TapeWriter) -> None:
         self.listing = Listing(instrument)
         self.place = place
+        self.kept_until = 0
+        self.archived: ArchivedRow | None = None
         self.calendar: Calendar | None = None
         self.volatile_since: i64 = NONE
         self.halt: Halt | None = None
@@ -278,6 +286,22 @@ class OrderBook:
         """Whether it has no live order."""
         resting = (self.bids.best, self.asks.best, self.bids.unpriced.head, self.asks.unpriced.head)
         return resting == (None,) * 4 and not self.has_stops and not self.inactive
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it has ended, and has no orders and no holders."""
+        contract = self.listing.contract
+        return self.phase == ENDED and self.is_empty and (contract is None or not contract.holders)
+
+    @property
+    def has_new_events(self) -> bool:
+        """Whether the entry at work has touched it."""
+        return self.first_sequence != NONE
+
+    @property
+    def has_dropped_trades(self) -> bool:
+        """Whether it has traded, but has lost its `trades` when it was archived."""
+        return self.archived is not None and self.last_trade != NONE
 
     @property
     def has_stops(self) -> bool:

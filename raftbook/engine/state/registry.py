@@ -228,6 +228,14 @@ class OrderRegistry:
             del account.in_books[in_book.symbol]
             del self.in_books[in_book.symbol][account.name]
 
+    def forget_symbol(self, symbol: str) -> None:
+        """The instrument has no live order, and gets no more. O(accounts whose last order was there)."""
+        for name in list(self.in_books.get(symbol, {})):
+            account = self.accounts[name]
+            self._drop_emptied(account)
+            account.emptied = None
+        self.in_books.pop(symbol, None)
+
     def in_book(self, account_name: str, symbol: str) -> OrdersInBook:
         """The account's live orders in this instrument."""
         account = self.accounts.get(account_name)

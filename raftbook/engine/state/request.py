@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.account import Account
+    from raftbook.engine.state.catalog import Catalog
     from raftbook.engine.state.feature_level import FeatureLevel
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
@@ -116,7 +117,7 @@ class Request(OrderRequest):
     """
 
     __slots__ = (
-        "_books",
+        "_catalog",
         "_names",
         "account",
         "at",
@@ -152,9 +153,9 @@ class Request(OrderRequest):
         "terms",
     )
 
-    def __init__(self, books: dict[str, OrderBook], registry: OrderRegistry, level: FeatureLevel) -> None:
+    def __init__(self, catalog: Catalog, registry: OrderRegistry, level: FeatureLevel) -> None:
         super().__init__()
-        self._books = books
+        self._catalog = catalog
         self.registry = registry
         self._names: dict[bytes, _Names] = {}
         self.level = level
@@ -204,13 +205,13 @@ class Request(OrderRequest):
 
     def of_order(self, order: NewOrder) -> Request:
         """A request of its own for this order, whose fields have the right types."""
-        request = Request(self._books, self.registry, self.level)
+        request = Request(self._catalog, self.registry, self.level)
         request.original = order
         request.take(order)
         return request
 
-    def forget_accounts(self) -> None:
-        """Call this when accounts are dropped."""
+    def forget_names(self) -> None:
+        """Call this when accounts are dropped, or books are archived."""
         self._names.clear()
 
     def read(self, raw: bytes, begin: i64, end: i64, original: Command | None) -> i64:
@@ -268,7 +269,7 @@ class Request(OrderRequest):
     def take(self, order: NewOrder) -> None:
         """Set the fields from an object."""
         self.symbol, self.account = order.symbol, order.account
-        self.book = self._books.get(order.symbol)
+        self.book = self._catalog.find(order.symbol)
         self.known_account = self.registry.accounts.get(order.account)
         self.client_order_id = order.client_order_id.encode()
         self.known_order = self.registry.find(order.account, order.client_order_id)
@@ -406,7 +407,7 @@ class Request(OrderRequest):
         account = reader.text_bytes()
         if reader.at < len(raw):
             names.symbol, account = account.decode(), reader.text_bytes()
-            names.book = self._books.get(names.symbol)
+            names.book = self._catalog.find(names.symbol)
             if names.book is None and self.original is None and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
                 raise ValueError("not a valid symbol")
         names.account = account.decode()
@@ -414,7 +415,7 @@ class Request(OrderRequest):
         if names.known_account is None:
             if self.original is None and not IDENTIFIERS.allows(account):
                 raise ValueError("not a valid account")
-        elif names.book is not None or not names.symbol:
+        elif names.symbol in self._catalog.live or not names.symbol:
             if len(self._names) >= _MOST_NAMES:
                 self._names.clear()
             self._names[raw] = names

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, final
 
 from mypy_extensions import mypyc_attr
 
-from raftbook.engine.instrument.listing import Settlement
 from raftbook.engine.state.account import Account
+from raftbook.engine.state.by_symbol import BySymbol
+from raftbook.engine.state.catalog import Catalog
 from raftbook.engine.state.event_writer import EventWriter
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.order import order_of
-from raftbook.engine.state.order_book import OrderBook
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, Request
@@ -40,11 +40,14 @@ from raftbook.vocabulary.types import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.amounts import Balance
     from raftbook.engine.instrument.contract import Contract
     from raftbook.engine.state.order import Order
+    from raftbook.engine.state.order_book import OrderBook
     from raftbook.vocabulary.records import AdjustmentRecord, Instrument, NodeRecord
     from raftbook.vocabulary.types import Reason
 
@@ -201,12 +204,15 @@ class Adjustments:
         return self._latest.get(_subject_of(record))
 
     def keep_correctable(self, contract: Contract, until: int, now: int) -> None:
-        """Also frees the positions of contracts that can no longer be corrected."""
         contract.correctable_until = until
-        while self._correctable and not self._correctable[0].is_correctable(now):
-            self._correctable.popleft().settled_positions = []
+        self.free_positions(now)
         if until < MAX_INTEGER:
             self._correctable.append(contract)
+
+    def free_positions(self, now: int) -> None:
+        """Frees the positions of contracts that can no longer be corrected."""
+        while self._correctable and not self._correctable[0].is_correctable(now):
+            self._correctable.popleft().settled_positions = []
 
 
 def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
@@ -216,6 +222,9 @@ def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
 @mypyc_attr(allow_interpreted_subclasses=True)
 class State:
     """Instruments, their books, every order and refusal still known, API keys, nodes, and how far each origin has come.
+
+    Iterate over `live_books`. `books` and `instruments` also have all that have ever ended, which can be hundreds of
+    thousands. All three are by symbol, and belong to the `catalog`.
 
     `watermarks` holds, per origin, the sequence of its last executed submission. `request` is the command at work.
     `feature_level` says which rules apply. `nodes` has every node by its id, including removed ones; each change makes
@@ -233,8 +242,10 @@ class State:
         "api_keys",
         "books",
         "cancel_times",
+        "catalog",
         "funds",
         "instruments",
+        "live_books",
         "most_entry_events",
         "most_entry_looks",
         "most_forgotten",
@@ -252,8 +263,6 @@ class State:
     )
 
     def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
-        self.instruments: dict[str, Instrument] = {}
-        self.books: dict[str, OrderBook] = {}
         self.registry = OrderRegistry(closed_orders_kept)
         self.refused_orders = RefusedOrders()
         self.api_keys = ApiKeys(most_keys)
@@ -266,7 +275,12 @@ class State:
         self.timetable = Timetable()
         self._level = FeatureLevel(feature_level)
         self.writer = EventWriter(self._level)
-        self.request = Request(self.books, self.registry, self._level)
+        self.catalog = catalog = Catalog(self.funds.assets, self.registry, self.writer.tape)
+        self.live_books = catalog.live
+        symbols = catalog.stored.keys()
+        self.books: Mapping[str, OrderBook] = BySymbol(symbols, catalog.find, catalog.count_walk)
+        self.instruments: Mapping[str, Instrument] = BySymbol(symbols, catalog.instrument, catalog.count_walk)
+        self.request = Request(catalog, self.registry, self._level)
         self.refusal: int = COMMAND_REJECTED
         """The kind of the event if the command at work is refused. Only those about one order have more than one."""
         self.rechecks_auctions = False
@@ -309,31 +323,18 @@ class State:
     def closed_order(self, closed: bytes) -> Order:
         """A closed order as it was."""
         row = read_row(OrderRow, self.registry.closed.row(closed), self.feature_level)
-        order = order_of(row, OrderRequest(), self.books[row.symbol].listing, Account(row.account, SteadyDict()))
+        listing = self.catalog.book(row.symbol).listing
+        order = order_of(row, OrderRequest(), listing, Account(row.account, SteadyDict()))
         order.closed = closed
         return order
 
-    def open_book(self, instrument: Instrument) -> OrderBook:
-        """The book of an instrument that is new."""
-        symbol = instrument.symbol
-        book = self.books[symbol] = OrderBook(instrument, len(self.books), self.writer.tape)
-        self.set_instrument(book, instrument)
-        return book
+    def open_book(self, instrument: Instrument, place: int | None = None) -> OrderBook:
+        """The book of an instrument that is new. Only a mirror, which lacks some books, names the `place`."""
+        return self.catalog.add(instrument, len(self.catalog.stored) if place is None else place)
 
     def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
         """Give the instrument of a book its assets, or other fees or limits."""
-        listing = book.listing
-        self.instruments[instrument.symbol] = listing.instrument = instrument
-        listing.is_limited = any(limit is not None for limit in instrument.limits)
-        listing.is_spot = instrument.base_asset is not None
-        book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
-        if instrument.quote_asset is None or instrument.fee_account is None:
-            return
-        quote = self.funds.assets[instrument.quote_asset]
-        base = self.funds.assets[instrument.base_asset or quote.asset]
-        fee_account = self.registry.account(instrument.fee_account)
-        listing.settlement = Settlement(instrument, base, quote, fee_account.balance, listing.settlement)
-        listing.contract = listing.settlement.contract
+        self.catalog.set_instrument(book, instrument)
 
     def account_record(self, name: str) -> AccountRecord:
         return self.accounts.get(name) or AccountRecord(name)

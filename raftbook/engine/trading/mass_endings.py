@@ -25,7 +25,7 @@ def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int
         return registry.level5.cancel_groups(groups, reason)
     before, merged = writer.event_count, MergedGroups(groups)
     while (order := merged.first()) is not None:
-        end_order(order, CANCELED, reason, state.books[order.symbol], registry, writer)
+        end_order(order, CANCELED, reason, state.live_books[order.symbol], registry, writer)
         writer.note_long_work()
     return writer.event_count - before
 
@@ -39,5 +39,5 @@ def expire_orders(state: State, time: int) -> None:
     while due := registry.expiries.due(time, _AT_A_TIME):
         for order in due:
             if order.is_live:  # It may have ended with another order of its list.
-                end_order(order, EXPIRED, Reason.EXPIRED, state.books[order.symbol], registry, writer)
+                end_order(order, EXPIRED, Reason.EXPIRED, state.live_books[order.symbol], registry, writer)
                 writer.note_long_work()

@@ -21,8 +21,16 @@ from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed, SymbolStar
 from raftbook.records.feed.tapes import EntryTape, Tapes
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_events, decode_trade
-from raftbook.vocabulary.events import AccountEvent, Event, FillCorrection, PositionEvent, Trade, TransferEvent
-from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.events import (
+    AccountEvent,
+    Event,
+    FillCorrection,
+    PositionEvent,
+    SettlementEvent,
+    Trade,
+    TransferEvent,
+)
+from raftbook.vocabulary.execution import EntryResult, Touched
 from raftbook.vocabulary.records import Instrument
 
 MOST_EVENTS_TOLD: Final = 65_536
@@ -33,26 +41,25 @@ _TAPE_BYTES_AN_EVENT: Final = 256
 
 
 class FeedEntry:
-    """One applied entry: its events, which are decoded when needed, and the symbols that it touched."""
+    """One applied entry: its events, which are decoded when needed."""
 
     __slots__ = (
         "_by_account",
         "_events",
         "_of_money",
         "_paid",
+        "_settled",
         "_with_money",
         "index",
         "is_huge",
         "result",
         "size",
-        "symbols",
         "timestamp",
     )
 
     def __init__(self, result: EntryResult, most_events: int) -> None:
         self.index = result.log_index
         self.timestamp = result.timestamp
-        self.symbols: list[SymbolFeed] = []
         self.is_huge = result.event_count > most_events
         self.size = most_events // _HUGE_ENTRIES_KEPT if self.is_huge else result.event_count or 1
         """How many events it counts as. An entry without events takes room as well."""
@@ -62,6 +69,7 @@ class FeedEntry:
         self._with_money: set[str | None] | None = None
         self._of_money: list[Event] | None = None
         self._paid: dict[str, list[str]] | None = None
+        self._settled: set[str] | None = None
 
     @property
     def events(self) -> tuple[Event, ...]:
@@ -100,15 +108,35 @@ class FeedEntry:
                     self._paid.setdefault(event.account, []).append(event.asset)
         return self._paid
 
+    def may_settle(self, symbol: str) -> bool:
+        """Whether the entry may have given the contract a result. O(events) the first time, unless it is huge."""
+        if self.is_huge:
+            return True
+        if self._settled is None:
+            self._settled = {one.symbol for one in self.events if isinstance(one, SettlementEvent) and one.sequence}
+        return symbol in self._settled
+
     def may_change_positions(self, account: str, exchange: Exchange) -> bool:
         """Any trade in a contract, and its settlement, change the value of all its positions. O(symbols touched)."""
         for touched in self.result.touched:
-            contract = exchange.books[touched.symbol].listing.contract
+            book = exchange.live_books.get(touched.symbol)
+            contract = None if book is None else book.listing.contract
             if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
                 return True
         books, own = exchange.books, self.by_account.get(account, ())
         corrected = [books[event.symbol] for event in own if isinstance(event, FillCorrection)]
         return account in self.paid or any(book.listing.contract is not None for book in corrected)
+
+
+def _before(touched: Touched, entry: FeedEntry) -> Touched | None:
+    """How a symbol without a SymbolFeed was before the entry. It is new, or had ended."""
+    first = touched.first_sequence
+    if first == 1 or touched.phase != ENDED:
+        return None
+    before = Touched(touched.symbol, first, first - 1, touched.instrument, ENDED, touched.indication)
+    if touched.settlement_price is not None and not entry.may_settle(touched.symbol):
+        before.settlement_price = touched.settlement_price
+    return before
 
 
 class FeedPast(NamedTuple):
@@ -124,7 +152,7 @@ class FeedPast(NamedTuple):
 class Feed:
     """`index` is the last log index that was applied or skipped, and `exchange` the state after it.
 
-    Iterating gives the symbols.
+    It keeps a SymbolFeed only for an instrument that is live, or has an update. Iterating gives their symbols.
     """
 
     def __init__(self, exchange: Exchange, index: int, *, events_kept: int) -> None:
@@ -135,7 +163,7 @@ class Feed:
         self.restore(exchange, index)
 
     def restore(self, exchange: Exchange, index: int) -> None:
-        """Start again with another state, such as that of a snapshot. The events before it are unknown. O(symbols)."""
+        """Start again with another state, such as that of a snapshot. The events before it are unknown."""
         self.exchange = exchange
         self.index = index
         self._entries: deque[FeedEntry] = deque()
@@ -145,7 +173,7 @@ class Feed:
         log_time = exchange.log_index, exchange.time
         self._symbols = {
             symbol: SymbolFeed(book.untouched(), log_time, book.trades[-1] if book.trades else None)
-            for symbol, book in exchange.books.items()
+            for symbol, book in exchange.live_books.items()
         }
 
     def past(self) -> FeedPast:
@@ -164,19 +192,22 @@ class Feed:
             if result.log_index > past.held_from:
                 self.apply(result)
         self.advance(index)
+        for symbol in list(self._symbols):
+            self._drop_if_run_out(symbol)
         self.tapes = Tapes(past.tapes_from, _TAPE_BYTES_AN_EVENT * self._events_kept)
         for tape in past.tapes:
             self.tapes.add(*tape)
 
     def __contains__(self, symbol: str) -> bool:
-        return symbol in self._symbols
+        return symbol in self._symbols or symbol in self.exchange.books
 
     def __iter__(self) -> Iterator[str]:
-        """The symbols, as their instruments were added."""
         return iter(self._symbols)
 
     def log_time(self, symbol: str) -> tuple[int, int]:
-        """Log index and timestamp of the symbol's last event. KeyError for an unknown symbol. O(1)."""
+        """Log index and timestamp of the symbol's last event, or a later one. KeyError for an unknown symbol."""
+        if symbol not in self._symbols and symbol in self:
+            return self.exchange.log_index, self.exchange.time
         return self._symbols[symbol].log_time
 
     def latest_trades(self, symbol: str, count: int) -> list[Trade]:
@@ -202,10 +233,9 @@ class Feed:
         entry = FeedEntry(result, self.most_events_told)
         log_time = entry.index, entry.timestamp
         for touched in result.touched:
-            symbol_feed = self._symbols.get(touched.symbol) or SymbolFeed(None, log_time, None)
+            symbol_feed = self._symbols.get(touched.symbol) or SymbolFeed(_before(touched, entry), log_time, None)
             symbol_feed.take(touched, log_time, self.most_events_told)
             self._symbols[touched.symbol] = symbol_feed
-            entry.symbols.append(symbol_feed)
         self._entries.append(entry)
         self._held_events += entry.size
         # The newest entry stays, so that a subscriber who has all before it can go on.
@@ -221,13 +251,20 @@ class Feed:
         entry = self._entries.popleft()
         self._held_events -= entry.size
         self._held_from = entry.index
-        for symbol_feed in entry.symbols:
-            symbol_feed.forget_oldest()
+        for touched in entry.result.touched:
+            self._symbols[touched.symbol].forget_oldest()
+            self._drop_if_run_out(touched.symbol)
+
+    def _drop_if_run_out(self, symbol: str) -> None:
+        if symbol not in self.exchange.live_books and self._symbols[symbol].has_run_out:
+            del self._symbols[symbol]
 
     def sequence(self, symbol: str) -> int:
         """The sequence of the symbol's last event, 0 for an unknown symbol. O(1)."""
         symbol_feed = self._symbols.get(symbol)
-        return 0 if symbol_feed is None else symbol_feed.sequence
+        if symbol_feed is not None:
+            return symbol_feed.sequence
+        return self.exchange.catalog.sequence(symbol)
 
     def make_updates_after(self, symbol: str, sequence: int) -> bool:
         """See SymbolFeed.make_updates_after."""
@@ -237,7 +274,9 @@ class Feed:
     def updates_after(self, symbol: str, sequence: int) -> list[FeedUpdate] | None:
         """See SymbolFeed.updates_after."""
         symbol_feed = self._symbols.get(symbol)
-        return [] if symbol_feed is None else symbol_feed.updates_after(sequence)
+        if symbol_feed is None:
+            return [] if sequence >= self.sequence(symbol) else None
+        return symbol_feed.updates_after(sequence)
 
     def open_order_count(self, account: str) -> int:
         """O(1)."""

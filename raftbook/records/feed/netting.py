@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftbook.market_data import LevelChange, MarketUpdate, OrderChange
-from raftbook.vocabulary.codes import NONE, TRADING
+from raftbook.vocabulary.codes import ENDED, NONE, TRADING
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import NO_INDICATION
 from raftbook.vocabulary.execution import QUEUE_CHANGE, Touched
@@ -23,7 +23,8 @@ def update_of(touched: Touched, before: Touched | None, log_index: int, timestam
         has_instrument, has_status, indication = True, touched.phase != TRADING, NO_INDICATION
     else:
         # An instrument that is set again is another object. It is told with its status, even if nothing differs.
-        has_instrument = touched.instrument is not before.instrument
+        # An ended one is never set again, but is another object each time it is unpacked.
+        has_instrument = touched.instrument is not before.instrument and before.phase != ENDED
         has_status, indication = has_instrument or touched.phase != before.phase, before.indication
     has_same_result = before is not None and before.settlement_price == touched.settlement_price
     return MarketUpdate(

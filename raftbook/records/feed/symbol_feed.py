@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from raftbook.errors import SequenceGapError
 from raftbook.market_data import MarketUpdate
 from raftbook.records.feed.netting import update_of
+from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.execution import Touched
 
@@ -95,6 +96,11 @@ class SymbolFeed:
     def start(self) -> SymbolStart:
         """Where it stood before the updates that it holds."""
         return self._updates[0].start if self._updates else SymbolStart(self._latest, self.log_time, self._last_trade)
+
+    @property
+    def has_run_out(self) -> bool:
+        """Whether the instrument has ended, and all its updates are forgotten."""
+        return not self._updates and self._latest is not None and self._latest.phase == ENDED
 
     def take(self, touched: Touched, log_time: tuple[int, int], most_events: int) -> None:
         """Add the next entry. O(1). Raises SequenceGapError if it is not the next; nothing has changed then."""

@@ -14,7 +14,7 @@ from raftbook.errors import ProblemError
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
-from raftbook.queries.venue import api_keys_of, assets_of, instruments_of
+from raftbook.queries.venue import api_keys_of, assets_of, fee_accounts_of, quote_assets_of
 from raftbook.queries.worth import Held, Medians, held_by
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.movements import changes_by_transfer
@@ -81,17 +81,9 @@ class GroupHandlers(Handlers):
 
         async def read() -> HttpAnswer:
             turn = self._desk.slices.turn
-            contracts: dict[int, list[str]] = {}
-
-            def held(state: State, account: str) -> Held:
-                count = len(instruments_of(state))  # A contract may be added between two slices.
-                if count not in contracts:
-                    contracts[count] = [one.symbol for one in instruments_of(state).values() if one.is_contract]
-                return held_by(state, account, contracts[count])
-
-            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
+            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held_by, turn)
             prices = await prices_in(asset, self._desk, self._medians)
-            valuation = Valuation(prices, {one.fee_account for one in instruments_of(self._reads.state).values()})
+            valuation = Valuation(prices, set(fee_accounts_of(self._reads.state)))
             came_in: dict[str, Counter[str]] = defaultdict(Counter)
 
             def add(transfer: TransferEvent) -> None:
@@ -164,11 +156,11 @@ def _owners(state: State, people: list[Person]) -> Owners:
         for key in api_keys_of(state).values()
     )
     funded = (person.account for person in people if balances_of(state, person.account))
-    return Owners((one.fee_account for one in instruments_of(state).values()), keys, funded)
+    return Owners(fee_accounts_of(state), keys, funded)
 
 
 def _only_quote_asset(state: State) -> str:
-    quoted = {one.quote_asset for one in instruments_of(state).values() if one.quote_asset is not None}
+    quoted = list(quote_assets_of(state))
     if len(quoted) != 1:
         malformed("asset", f"missing; name the asset of the figures ({', '.join(assets_of(state)) or 'add one first'})")
     return quoted.pop()

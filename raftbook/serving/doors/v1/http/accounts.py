@@ -14,7 +14,7 @@ from raftbook.formats.json.report_text import record_text
 from raftbook.queries import State
 from raftbook.queries.accounts import account_of, active_accounts, balances_of, fees_of
 from raftbook.queries.venue import assets_of, instruments_of
-from raftbook.queries.worth import Medians, Prices, Worth, account_worth
+from raftbook.queries.worth import Medians, Prices, Worth, account_worth, priced_symbols
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import accounts_with_money
 from raftbook.serving.desk.node_desk import NodeDesk
@@ -112,12 +112,14 @@ class AccountHandlers(Handlers):
             }
             return HttpAnswer(document, state.index)
 
-        return Reading(len(instruments_of(self._reads.state)), read)
+        return Reading(len(priced_symbols(self._reads.state)), read)
 
 
 async def prices_in(asset: str, desk: NodeDesk, medians: Medians) -> Prices:
     """The prices at the moment when this returns. Each median that must be found again takes a turn of its own."""
-    for symbol in list(instruments_of(desk.reads.state)):
+    symbols = priced_symbols(desk.reads.state)
+    medians.keep_only(symbols)
+    for symbol in symbols:
         if not medians.is_known(desk.reads.state, symbol):
             medians.of(desk.reads.state, symbol)
             await desk.slices.turn()

@@ -275,7 +275,7 @@ class HistoryHandlers(Handlers):
         if first == 0:
             malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
         log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
-        instruments, assets = instruments_of(reads.state), assets_of(reads.state)
+        instruments, assets = dict(instruments_of(reads.state)), assets_of(reads.state)
         question = FindStretch((first, passed), Place(*last), log_index, accounts, instruments, assets, STRETCH_ITEMS)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
         if stretch.last is None:
@@ -326,7 +326,7 @@ class HistoryHandlers(Handlers):
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
     """What an account has now. The history counts back from there."""
     state = reads.state
-    return Holdings(state.index, balances_of(state, account, asset), instruments_of(state), assets_of(state))
+    return Holdings(state.index, balances_of(state, account, asset), dict(instruments_of(state)), assets_of(state))
 
 
 def fill_document(answer: FoundItem, reads: Reads) -> Json:

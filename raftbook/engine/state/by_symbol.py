@@ -1,0 +1,47 @@
+"""A read-only mapping over all symbols. It is not compiled, since a compiled class cannot inherit from Mapping."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, KeysView, Mapping
+from typing import Any, TypeVar
+
+_T = TypeVar("_T")
+
+
+class BySymbol(Mapping[str, _T]):
+    """`find` returns None for an unknown symbol. Each iteration calls `on_walk` first."""
+
+    __slots__ = ("_find", "_on_walk", "_symbols")
+
+    def __init__(self, symbols: KeysView[str], find: Callable[[str], _T | None], on_walk: Callable[[], None]) -> None:
+        self._symbols = symbols
+        self._find = find
+        self._on_walk = on_walk
+
+    def __getitem__(self, symbol: str) -> _T:
+        found = self._find(symbol) if symbol in self._symbols else None
+        if found is None:
+            raise KeyError(symbol)
+        return found
+
+    def get(self, symbol: str, default: Any = None) -> Any:
+        return self._find(symbol) if symbol in self._symbols else default
+
+    def __contains__(self, symbol: object) -> bool:
+        return symbol in self._symbols
+
+    def __len__(self) -> int:
+        return len(self._symbols)
+
+    def __iter__(self) -> Iterator[str]:
+        self._on_walk()
+        return iter(self._symbols)
+
+    def __reversed__(self) -> Iterator[str]:
+        return reversed(list(self))
+
+    def __repr__(self) -> str:
+        return repr(self.copy())
+
+    def copy(self) -> dict[str, _T]:
+        return dict(self)

@@ -1,0 +1,231 @@
+# Compiled with mypyc.
+"""Every instrument that was ever listed. Only the live ones cost work (SEMANTICS.md, rule 69).
+
+| stage    | from when                                       | what is kept                    |
+|----------|-------------------------------------------------|---------------------------------|
+| live     | it is added                                     | its book                        |
+| ended    | it has ended, and has no orders and no holders  | its book, which nothing walks   |
+| archived | 30 days later, from feature level 7 on          | the bytes of an ArchivedRow     |
+
+`find` unpacks an archived book, so commands and reads need not know the stage. archive.py moves books between stages.
+"""
+
+from __future__ import annotations
+
+from bisect import insort
+from heapq import heappush
+from typing import TYPE_CHECKING, Final, final
+
+from raftbook.engine.instrument.calendar import Calendar
+from raftbook.engine.instrument.listing import Fees, Settlement
+from raftbook.engine.state.order_book import OrderBook
+from raftbook.vocabulary.codes import ENDED, NONE, RECEIVED
+from raftbook.vocabulary.snapshot_rows import decode_archived
+from raftbook.vocabulary.types import MAX_INTEGER
+
+if TYPE_CHECKING:
+    from raftbook.engine.state.recorder import TapeWriter
+    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.vocabulary.records import AssetRecord, Instrument
+    from raftbook.vocabulary.snapshot_rows import ArchivedRow
+
+_MOST_UNPACKED: Final = 64
+"""Between two entries, at most this many archived books stay unpacked."""
+
+
+@final
+class Catalog:
+    """`stored` has every book or archived row by symbol, and `live` the live books. Both are in listing order.
+
+    `waiting` is a heap of the ended books: the `kept_until`, the place and the symbol of each.
+
+    The indexes cover all stages. `questions` has the symbols of each question's answers. `ended_markets` has the place
+    and the symbol of each market that has traded and is no longer live, by base and quote asset. `fee_accounts`,
+    `base_assets` and `quote_assets` have only keys.
+
+    `ended_visits` counts how often an instrument that is not live was looked at. It is not part of the state.
+    """
+
+    __slots__ = (
+        "_assets",
+        "_is_in_entry",
+        "_registry",
+        "_tape",
+        "_unpacked",
+        "base_assets",
+        "ended_markets",
+        "ended_visits",
+        "fee_accounts",
+        "live",
+        "questions",
+        "quote_assets",
+        "stored",
+        "waiting",
+    )
+
+    def __init__(self, assets: dict[str, AssetRecord], registry: OrderRegistry, tape: TapeWriter) -> None:
+        self._assets = assets
+        self._registry = registry
+        self._tape = tape
+        self._is_in_entry = False
+        self._unpacked: dict[str, OrderBook] = {}
+        self.stored: dict[str, OrderBook | bytes] = {}
+        self.live: dict[str, OrderBook] = {}
+        self.waiting: list[tuple[int, int, str]] = []
+        self.questions: dict[str, list[str]] = {}
+        self.ended_markets: dict[tuple[str, str], list[tuple[int, str]]] = {}
+        self.fee_accounts: dict[str, None] = {}
+        self.base_assets: dict[str, None] = {}
+        self.quote_assets: dict[str, None] = {}
+        self.ended_visits = 0
+
+    @property
+    def ended_count(self) -> int:
+        """How many instruments are ended or archived."""
+        return len(self.stored) - len(self.live)
+
+    def count_walk(self) -> None:
+        self.ended_visits += self.ended_count
+
+    def unarchived(self) -> list[OrderBook]:
+        """The live and the ended books, in listing order. O(instruments)."""
+        self.count_walk()
+        return [book for book in self.stored.values() if isinstance(book, OrderBook)]
+
+    def find(self, symbol: str) -> OrderBook | None:
+        """Within one entry, an archived book is always the same object. O(1)."""
+        book = self.live.get(symbol)
+        if book is not None:
+            return book
+        stored = self.stored.get(symbol)
+        if stored is None:
+            return None
+        self.ended_visits += 1
+        if isinstance(stored, OrderBook):
+            return stored
+        if symbol not in self._unpacked:
+            if len(self._unpacked) >= _MOST_UNPACKED and not self._is_in_entry:
+                self._unpacked.clear()
+            self._unpacked[symbol] = self._unpack(decode_archived(stored))
+        return self._unpacked[symbol]
+
+    def book(self, symbol: str) -> OrderBook:
+        """As `find`, for a symbol that is known."""
+        book = self.find(symbol)
+        assert book is not None, f"{symbol} is not listed"
+        return book
+
+    def instrument(self, symbol: str) -> Instrument | None:
+        """O(1). For an archived one, this is much faster than `find`."""
+        stored = self.stored.get(symbol)
+        if stored is None:
+            return None
+        if symbol not in self.live:
+            self.ended_visits += 1
+        return stored.instrument if isinstance(stored, OrderBook) else decode_archived(stored).instrument
+
+    def sequence(self, symbol: str) -> int:
+        """The sequence of the book's last event, or 0 for an unknown symbol. Call this between two entries. O(1)."""
+        stored = self.stored.get(symbol)
+        if stored is None:
+            return 0
+        return stored.sequence if isinstance(stored, OrderBook) else decode_archived(stored).sequence
+
+    def add(self, instrument: Instrument, place: int) -> OrderBook:
+        """Returns the live book of a new instrument."""
+        book = OrderBook(instrument, place, self._tape)
+        self.stored[book.symbol] = self.live[book.symbol] = book
+        self.set_instrument(book, instrument)
+        return book
+
+    def add_archived(self, packed: bytes, row: ArchivedRow) -> None:
+        """Add a row of a snapshot."""
+        instrument = row.instrument
+        self.stored[instrument.symbol] = packed
+        self.index(instrument)
+        if row.last_price is not None:
+            self._index_market(instrument, row.place)
+        if instrument.quote_asset is not None and instrument.fee_account is not None:
+            # Unpacking would open these balances, but a read must change nothing.
+            fee_account = self._registry.account(instrument.fee_account)
+            fee_account.balance(self._assets[instrument.quote_asset].asset)
+            if instrument.base_asset is not None and instrument.fee_asset == RECEIVED:
+                fee_account.balance(self._assets[instrument.base_asset].asset)
+
+    def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
+        listing = book.listing
+        listing.instrument = instrument
+        listing.is_limited = any(limit is not None for limit in instrument.limits)
+        listing.is_spot = instrument.base_asset is not None
+        book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
+        self.index(instrument)
+        if instrument.quote_asset is None or instrument.fee_account is None:
+            return
+        quote = self._assets[instrument.quote_asset]
+        base = self._assets[instrument.base_asset or quote.asset]
+        fee_account = self._registry.account(instrument.fee_account)
+        listing.settlement = Settlement(instrument, base, quote, fee_account.balance, listing.settlement)
+        listing.contract = listing.settlement.contract
+
+    def index(self, instrument: Instrument) -> None:
+        """Enter the instrument's question, assets and fee account into the indexes. Once set, these never change."""
+        if instrument.question is not None:
+            answers = self.questions.setdefault(instrument.question, [])
+            if instrument.symbol not in answers:
+                answers.append(instrument.symbol)
+        if instrument.fee_account is not None:
+            self.fee_accounts[instrument.fee_account] = None
+        if instrument.base_asset is not None:
+            self.base_assets[instrument.base_asset] = None
+        if instrument.quote_asset is not None:
+            self.quote_assets[instrument.quote_asset] = None
+
+    def _index_market(self, instrument: Instrument, place: int) -> None:
+        if instrument.base_asset is not None and instrument.quote_asset is not None:
+            markets = self.ended_markets.setdefault((instrument.base_asset, instrument.quote_asset), [])
+            insort(markets, (place, instrument.symbol))
+
+    def retire(self, book: OrderBook, kept_until: int) -> None:
+        """A live book becomes an ended one."""
+        del self.live[book.symbol]
+        self._registry.forget_symbol(book.symbol)
+        if book.last_trade != NONE:
+            self._index_market(book.instrument, book.place)
+        self.keep(book, kept_until)
+
+    def keep(self, book: OrderBook, until: int) -> None:
+        book.kept_until = until
+        heappush(self.waiting, (until, book.place, book.symbol))
+
+    def forget(self, book: OrderBook) -> None:
+        """Drop a live book without a trace. Only a mirror of the tape does this."""
+        del self.live[book.symbol], self.stored[book.symbol]
+        question = book.instrument.question
+        if question is not None and question in self.questions:
+            self.questions[question].remove(book.symbol)
+            if not self.questions[question]:
+                del self.questions[question]
+
+    def begin_entry(self) -> None:
+        self._is_in_entry = True
+
+    def end_entry(self) -> None:
+        self._is_in_entry = False
+        if self._unpacked:
+            self._unpacked.clear()
+
+    def _unpack(self, row: ArchivedRow) -> OrderBook:
+        book = OrderBook(row.instrument, row.place, self._tape)
+        self.set_instrument(book, row.instrument)
+        book.archived = row
+        book.phase, book.sequence = ENDED, row.sequence
+        book.last_trade = NONE if row.last_price is None else row.last_price
+        if row.schedule is not None:
+            book.calendar = Calendar(row.schedule, 0)  # It takes no more steps, so its time does not matter.
+        settlement, contract = book.listing.settlement, book.listing.contract
+        if settlement is not None:
+            settlement.own_fees = {account: Fees(maker, taker) for account, maker, taker in row.own_fees}
+        if contract is not None:
+            contract.settlement_price, contract.is_ruled_out = row.settlement_price, row.is_ruled_out
+            contract.correctable_until = NONE if row.correctable_until is None else row.correctable_until
+        return book
