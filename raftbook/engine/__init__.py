@@ -8,6 +8,7 @@ the same state and the same events, on any machine and in any year. Time is the 
 
 Each file imports only files that stand below it, but for two types that order.py names:
 
+    disposal.py                 frees an exchange that is no longer used, in small steps
     exchange.py                 executes an entry: steps, expiries, commands, payouts, indications; and reads the state
     plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
     snapshot.py                 the state as plain values, and back

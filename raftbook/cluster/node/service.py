@@ -628,6 +628,8 @@ class NodeService:
         if self._member.lone_writes.needs_mark():
             self._writer.mark()
         self._snapshots.tell()
+        if self._snapshots.replaced.free_some():
+            self._pulse.work()
         self._run_guarded(self._snapshots.install_if_due)
 
     def _report(self) -> None:

@@ -15,7 +15,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from structlog import get_logger
@@ -24,9 +24,11 @@ from raftbook.cluster.member.member import Member
 from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, fork_child
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
+from raftbook.cluster.node.replaced_states import ReplacedStates
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
 from raftbook.errors import StateDivergedError, StorageError, StorageFullError
+from raftbook.state_machine import StateMachine
 
 _log = get_logger()
 
@@ -191,6 +193,7 @@ class NodeSnapshots:
     stalls: StallMeter
     run: Callable[[Callable[[], None]], None]
     """Calls an action on the loop, and halts the node if that raises."""
+    replaced: ReplacedStates = field(default_factory=ReplacedStates)
     _installing: Installation | None = None
     _is_leaving: bool = False
     _stopped: bool = False
@@ -281,9 +284,12 @@ class NodeSnapshots:
 
     def _install(self, installation: Installation, failure: Exception | None) -> None:
         """Raises whatever `failure` halts the node: all but what another transfer can put right."""
-        index = installation.info.index
+        index, self._installing = installation.info.index, None
         if failure is None:
+            own, received = self.member.state, installation.state
+            assert isinstance(received, StateMachine)
             self.member.raft.as_follower.install(installation)
+            self.replaced.add((own if self.member.state is received else received).exchange)
             self._remove_superseded()
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):

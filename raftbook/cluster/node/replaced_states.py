@@ -1,0 +1,38 @@
+"""Frees the states that snapshots from peers have replaced, without a pause of the node."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from raftbook.engine.disposal import Disposal
+from raftbook.engine.exchange import Exchange
+
+PARTS_A_STEP: Final = 5_000
+"""They take a few milliseconds."""
+
+
+class ReplacedStates:
+    """A read that takes turns may still use a replaced exchange. So each waits until nothing else refers to it."""
+
+    def __init__(self) -> None:
+        self._waiting: list[Exchange] = []
+        self._disposal: Disposal | None = None
+
+    def add(self, exchange: Exchange) -> None:
+        self._waiting.append(exchange)
+
+    def free_some(self) -> bool:
+        """Returns whether another call would free more."""
+        if self._disposal is None:
+            self._disposal = self._next_disposal()
+        elif not self._disposal.free(PARTS_A_STEP):
+            self._disposal = None
+        return self._disposal is not None
+
+    def _next_disposal(self) -> Disposal | None:
+        unused = [object()]
+        for place in range(len(self._waiting)):
+            if sys.getrefcount(self._waiting[place]) == sys.getrefcount(unused[0]):
+                return Disposal(self._waiting.pop(place))
+        return None
