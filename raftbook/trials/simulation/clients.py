@@ -102,6 +102,7 @@ class SimulatedClient:
         self._open: list[_Request] = []
 
     def start(self) -> None:
+        self._is_stopped = False
         self._later(self._random.uniform(0.0, self._pause_s), self._send_next)
 
     def stop(self) -> None:

@@ -22,6 +22,7 @@ from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
 from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.types import DAY_NS
 
 DEFAULT_STEPS: Final = 150
 CONVERGENCE_S: Final = 20.0
@@ -114,6 +115,8 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         recovery_s, convergence_s = recover(cluster, clients)
         finish(cluster, of_fix)
         honest_wait = max((trader.contest() for trader in heavy), default=0)
+        if Feature.MONTHS in mix.features:
+            _live_for_months(cluster, nemesis, clients, steps // 10)
         come_to_rest(cluster)
         for instance in instances:
             instance.finish()
@@ -142,6 +145,24 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
             commands=checks.commands,
             events=checks.events,
         )
+
+
+def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[SimulatedClient], steps: int) -> None:
+    """Weeks pass in a moment, between spells of trading and faults. Then no book may be overdue for the archive."""
+    for client in clients:
+        client.start()
+    for _ in range(3):
+        days = cluster.random.choice((16, 31, 45))
+        cluster.note(f"{days} days pass")
+        cluster.scheduler.skipped_ns += days * DAY_NS
+        nemesis.act(steps)
+    for client in clients:
+        client.stop()
+    nemesis.heal_everything()
+    recover(cluster, clients)
+    exchange = cluster.settle().state.exchange
+    cluster.wait(lambda: exchange.next_archiving is None or exchange.next_archiving > exchange.time)
+    cluster.checks.recoveries["an instrument is archived"] += len(exchange.books) - len(exchange.catalog.unarchived())
 
 
 def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[float, float]:

@@ -41,6 +41,8 @@ class Feature(StrEnum):
     INSTANCE = auto()
     ADJUSTMENTS = auto()
     """Questions, corrections, dividends and limits on positions."""
+    MONTHS = auto()
+    """The life goes on for some months, so that ended instruments are archived."""
 
 
 SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
@@ -73,7 +75,8 @@ def random_of(seed: int, purpose: str) -> Random:
 
 def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     draw = random_of(seed, "mix")
-    drawn = [feature for feature, share in SHARES.items() if draw.random() < share]
+    sources = dict.fromkeys(Feature, draw) | {Feature.MONTHS: random_of(seed, "months")}
+    drawn = [feature for feature, share in SHARES.items() if sources[feature].random() < share]
     features = frozenset(drawn if focus.features is None else focus.features)
     if Feature.FIX not in features:
         features -= {Feature.CROWDED_FIX}

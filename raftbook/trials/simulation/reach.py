@@ -18,6 +18,7 @@ RECOVERIES: Final = (
     "another leader is elected",
     "an entry is cut",
     "a client gets the answer to a copy",
+    "an instrument is archived",
     "an instance takes books",
     "an instance follows the tape",
 )

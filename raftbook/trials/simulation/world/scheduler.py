@@ -17,13 +17,15 @@ class Scheduler:
 
     def __init__(self) -> None:
         self.now = 1000.0
+        self.skipped_ns = 0
+        """Time that has passed on all wall clocks, and on no other."""
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._tickets = count()
 
     @property
     def time_ns(self) -> int:
         """The true time of day, in ns since the epoch."""
-        return START_TIME_NS + int(self.now * 1e9)
+        return START_TIME_NS + self.skipped_ns + int(self.now * 1e9)
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
         heapq.heappush(self._queue, (self.now + delay_s, next(self._tickets), action))
