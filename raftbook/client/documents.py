@@ -762,7 +762,7 @@ class Need(TypedDict):
     """
 
     symbol: str
-    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out"]
     detail: str
     question: NotRequired[str]
 
@@ -779,6 +779,7 @@ class OperatorNeed(TypedDict):
         "volatility_auction",
         "not_settled",
         "offsets_run_out",
+        "holidays_run_out",
         "no_quorum",
         "no_leader",
         "unreachable",
@@ -796,6 +797,7 @@ class OperatorNeed(TypedDict):
         "different_releases",
         "upgrade_unfinished",
         "fix_reports_lost",
+        "near_cap",
         "unchecked",
     ]
     detail: str

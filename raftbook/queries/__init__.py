@@ -14,7 +14,7 @@ adjustments      corrections, dividends, questions with several answers, and dry
 sessions         FIX sessions, as an operator sees them
 kept_session     one FIX session, as its connection reads it
 worth            what an account is worth in one asset
-attention        what needs an operator: markets, the cluster and its nodes
+attention        what needs an operator: markets, the cluster and its nodes; caps warns before a cap is reached
 """
 
 from __future__ import annotations

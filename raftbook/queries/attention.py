@@ -14,7 +14,7 @@ from raftbook.vocabulary.commands import FIRST_LEVELS, SetAccountLimits
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, SECOND_NS
 
 Json = Mapping[str, Any]
-MarketReason = Literal["halted", "volatility_auction", "not_settled", "offsets_run_out"]
+MarketReason = Literal["halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out"]
 ClusterReason = Literal[
     "no_quorum",
     "no_leader",
@@ -33,6 +33,7 @@ ClusterReason = Literal[
     "different_releases",
     "upgrade_unfinished",
     "fix_reports_lost",
+    "near_cap",
     "unchecked",
 ]
 
@@ -57,6 +58,8 @@ def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields what an instrument, as GET /v1/instruments has it, waits for an operator to do."""
     symbol, status, schedule = instrument["symbol"], instrument["status"], instrument.get("schedule", {})
     offsets, until_ns = schedule.get("offsets", ()), min(now_ns + _YEAR_NS, schedule.get("end_time", MAX_INTEGER))
+    yesterday = f"{datetime.fromtimestamp(max(0, now_ns - DAY_NS) // SECOND_NS, UTC):%Y-%m-%d}"
+    last_holiday = max(schedule.get("holidays", ()), default=yesterday)
     needs = {
         "halted": (status == "halted", f"it is halted; to let it trade, run `raftbook instrument resume {symbol}`"),
         "volatility_auction": (
@@ -71,6 +74,10 @@ def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
         "offsets_run_out": (
             status != "ended" and len(offsets) > 2 and offsets[-1]["from_s"] * SECOND_NS < until_ns,
             "the offsets of its time zone run out within a year; enter its schedule again",
+        ),
+        "holidays_run_out": (
+            status != "ended" and "phases" in schedule and last_holiday < yesterday,
+            "its last holiday has passed; enter its schedule again, with the next holidays or with none",
         ),
     }
     question = instrument.get("question", "")

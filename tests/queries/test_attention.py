@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
+from raftbook.engine import Exchange
+from raftbook.formats.json.views import listing_writer
 from raftbook.queries.attention import needs_of, once_for_a_question
+from raftbook.queries.caps import cap_needs
+from raftbook.vocabulary.types import DAY_NS
+from tests.engine.exchanges import exchange_after
+from tests.engine.script_commands import parse_command
 
+UNITS = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
 VOLATILE = {"status": "auction", "volatility_auction_since": 1}
 
 
@@ -29,6 +38,31 @@ def closed(offsets, last_s, **more):
 )
 def test_the_reasons(instrument, reasons):
     assert [need["reason"] for need in needs_of({"symbol": "ACME", **instrument}, 0)] == reasons
+
+
+@pytest.mark.parametrize(("day", "reasons"), [(10, []), (11, ["holidays_run_out"])])
+def test_holidays_have_run_out_when_the_last_one_is_over_in_every_zone(day, reasons):
+    exchange = exchange_after(f"level 4\ninstrument ACME {UNITS}\nschedule ACME holidays=1970-01-10 09:00=trading")
+    assert [need["reason"] for need in needs_of(listing_writer(exchange, "ACME", 0)(), day * DAY_NS)] == reasons
+
+
+@pytest.mark.parametrize(
+    ("line", "count", "words"),
+    [
+        ("key key0000{n} read", 4, "4 of at most 5 valid API keys"),
+        ("dividend USD 1 USD from bank ref=q{n}", 40, "40 of at most 50 corrections"),
+        ("alice deposits 1 USD ref=d{n}", 40, "40 of at most 50 deposits"),
+        ("node n{n}", 80, "80 of at most 100 nodes"),
+    ],
+)
+def test_a_cap_warns_at_80_percent(line, count, words):
+    state = SimpleNamespace(exchange=Exchange(closed_orders_kept=1, most_keys=5, feature_level=6))
+    for text in ["asset USD decimals=2", *(line.format(n=n) for n in range(count))]:
+        assert [*cap_needs(state, 0)] == []
+        assert state.exchange.submit(parse_command(text)).accepted
+    (found,) = cap_needs(state, 0)
+    assert words in found["detail"]
+    assert [*cap_needs(state, 31 * DAY_NS)] == ([] if "deposits" in line else [found])
 
 
 def test_a_question_is_named_once():

@@ -79,7 +79,9 @@ class Owners:
         """By account: the keys that rosters have made."""
         self._others: dict[str, KnownKey] = {}
         """By account: another valid key that trades for it."""
+        self.valid_key_count = 0
         for key in keys:
+            self.valid_key_count += not key.is_revoked
             for account in key.accounts:
                 if (marks := marks_in(key.name, account)) is not None:
                     self._given[account].append((key, marks))
@@ -92,6 +94,10 @@ class Owners:
 
     def is_new(self, account: str) -> bool:
         return not (self._given[account] or account in self._funded)
+
+    def has_key(self, account: str) -> bool:
+        """Whether a roster has given the account a key that is still valid."""
+        return any(not key.is_revoked for key, _ in self._given[account])
 
     def fault(self, account: str, name_of_key: str) -> str:
         """Why this person must not get the account, or nothing."""

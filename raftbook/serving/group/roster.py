@@ -163,7 +163,13 @@ def read_roster(
 
 
 def check_owners(roster: Roster, owners: Owners) -> None:
-    """Raises InvalidCommandError if an account is somebody else's. Adds a note if it may be."""
+    """Raises InvalidCommandError if an account is somebody else's, or the keys do not fit. Notes any doubt."""
+    needed, room = sum(not owners.has_key(one.account) for one in roster.people), MOST_KEYS - owners.valid_key_count
+    if owners.valid_key_count and needed > room:
+        raise InvalidCommandError(
+            f"the roster needs {needed:,} new keys, but the exchange has room for {room:,}; revoke keys that are not "
+            "needed with `raftbook account revoke`, and import again"
+        )
     faults = ((one.line, owners.fault(one.account, one.key_name)) for one in roster.people)
     _refuse([f"line {line}: {fault}" for line, fault in faults if fault])
     has_newcomers = any(owners.is_new(person.account) for person in roster.people)

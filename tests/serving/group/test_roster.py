@@ -413,6 +413,14 @@ def test_a_name_that_is_filled_in_is_refused_with_advice_that_works(text, column
     check_owners(Roster(people=again, notes=[]), Owners([], keys, []))
 
 
+def test_a_roster_whose_keys_do_not_fit_is_refused_whole():
+    roster, others = read("name\nAda\nBob"), [KnownKey("k", "desk", False, [], False)] * 9_998
+    own = KnownKey("k1", roster.people[0].key_name, True, [roster.people[0].account], False)
+    check_owners(roster, Owners([], [*others, own], []))
+    with pytest.raises(InvalidCommandError, match="needs 2 new keys, but the exchange has room for 1; revoke"):
+        check_owners(roster, Owners([], [*others, others[0]], []))
+
+
 def test_an_id_gets_the_account_of_a_name_only_if_the_roster_was_imported_by_names():
     text, namesake = GITHUB.format("Bob Li"), people_of("name\nBob Li")
     for columns in ((), ("id=identifier",)):

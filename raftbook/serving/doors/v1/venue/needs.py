@@ -14,6 +14,7 @@ from starlette.responses import Response
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import BusyError, NoQuorumError, NotReadyError
 from raftbook.queries.attention import Condition, cluster_needs, need, node_needs
+from raftbook.queries.caps import cap_needs
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.questions import FindExtent
 from raftbook.serving.desk.caller import Caller
@@ -51,6 +52,7 @@ class NeedHandlers(Handlers):
         reachable = [node["id"] for node in cluster["nodes"] if node["reachable"]]
         found = await asyncio.gather(*(self._needs_at(one, cluster, caller, query["wait_s"]) for one in reachable))
         caller.check_current()  # The key may have been revoked meanwhile.
+        found.append([*cap_needs(self._reads.state, self._reads.log_time_now)])
         return with_needs_of_markets(self._desk, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
 
     async def tell_condition(self, _: Request, query: Query) -> Response:
