@@ -8,4 +8,5 @@
 | recovery, feed, shards, neighbours | failures and restarts, subscribers, several clusters, large requests |
 | binance, fix, client | the API for Binance's clients, FIX, the Python client |
 | history, following | the history of a node, and its copy in a database |
+| age | a venue after years |
 """

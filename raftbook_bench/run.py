@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from raftbook.trials.processes.local_cluster import run_until_ended
 from raftbook_bench import fix, following, neighbours
+from raftbook_bench.age import ages, measure_age
 from raftbook_bench.attacks import FLAT, GROWING, measure_attacks
 from raftbook_bench.binance import APIS, LOADS, measure_binance
 from raftbook_bench.client import measure_client
@@ -35,6 +36,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "binance": bench.turns * len(LOADS) * len(APIS),
         "fix": bench.turns * len(fix.LOADS),
         "client": 1,
+        "age": len(ages(bench)),
         "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }
     return sum(steps[subject] for subject in subjects)
@@ -68,6 +70,7 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
         "binance": measure_binance,
         "fix": fix.measure_fix,
         "client": measure_client,
+        "age": measure_age,
         "history": measure_history,
     }
     for subject, measure_subject in others.items():

@@ -26,6 +26,7 @@ SUBJECTS: Final = [
     "binance",
     "fix",
     "client",
+    "age",
     "history",
     "all",
 ]
@@ -59,6 +60,7 @@ def bench(
     subscribers: int | None = options.number("--subscribers", "With feed: how many. Default: 1000."),
     orders_per_s: int | None = options.number("--orders-per-second", "With feed: how many. Default: 2000."),
     trades: int | None = options.number("--trades", "With history: how many. Default: 1000000."),
+    days: int | None = options.number("--days", "With age: how long the venue has traded. Default: 365."),
     database: str | None = options.text(
         "--database", "URL", "With history: copy it into a temporary schema of this PostgreSQL. Default: into SQLite."
     ),
@@ -101,6 +103,7 @@ def bench(
         (of_feed, ["feed", "all"]),
         ({"--trades": trades, "--database": database}, ["history", "all"]),
         ({"--resting-orders": resting_orders}, ["neighbours"]),
+        ({"--days": days}, ["age", "all"]),
         ({"--plot": plot}, ["engine", "cluster", "all"]),
     ]
     for options_given, with_subjects in belongs_to:
@@ -109,6 +112,8 @@ def bench(
                 raise WrongUsageError(f"{name} does not go with {subject}; use it with {' or '.join(with_subjects)}")
     if interval_ms is not None and interval_ms != 0 and not 50 <= interval_ms <= 10_000:
         raise WrongUsageError("--interval-ms is 0, or 50 to 10000")
+    if days is not None and days > 10_000:
+        raise WrongUsageError("--days is at most 10000")
     if database is not None and not database.startswith(("postgresql://", "postgres://")):
         raise WrongUsageError("--database must be a URL that begins with postgresql://")
     if data_dir is not None and not data_dir.is_dir():
@@ -144,6 +149,7 @@ def bench(
         "interval_ms": interval_ms,
         "observers": observers,
         "trades": trades,
+        "days": days,
         "database": database,
         "resting_orders": resting_orders,
         "against_matching_engine": against_engine,

@@ -36,7 +36,7 @@ class Bench(NamedTuple):
     `backlog` is the number of commands that a node has missed, and of orders in a snapshot. Attacks take part of their
     full size (`attack_share`), and the book that doubles grows to `largest_book` orders. The history has so many
     `trades`, and is copied into `database`, or into a file. If `observers` is not 0, a cluster has so many under all
-    its loads. In a comparison, each side gets the load in so many `turns`.
+    its loads. In a comparison, each side gets the load in so many `turns`. The old venue has traded for `days`.
     """
 
     folder: Path
@@ -55,6 +55,7 @@ class Bench(NamedTuple):
     trades: int = 1_000_000
     database: str | None = None
     against_matching_engine: bool = False
+    days: int = 365
     turns: int = 5
     shortest_turn_s: float = 5.0
 
@@ -82,6 +83,7 @@ QUICK: Final = {
     "subscribers": 40,
     "orders_per_s": 300,
     "trades": 20_000,
+    "days": 2,
     "turns": 2,
     "shortest_turn_s": 1.0,
 }

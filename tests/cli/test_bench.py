@@ -34,6 +34,7 @@ from raftbook.formats.json import dumps, report_to_json
 from raftbook.serving.server.formats.problems import problem_json
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook_bench import (
+    age,
     binance,
     client,
     cluster,
@@ -446,6 +447,13 @@ def test_a_percentile_is_the_smallest_value_that_enough_do_not_exceed():
     assert [percentile([4, 1, 3, 2], share) for share in (0.25, 0.5, 0.51, 1.0)] == [1, 2, 3, 4]
     with pytest.raises(BenchmarkFailedError, match="more --seconds"):
         percentile([], 0.5)
+
+
+@pytest.mark.campaign
+async def test_an_old_venue_has_lived_through_its_days(bench):
+    (measured,) = await age.measure_age(bench._replace(days=2))
+    assert measured.name == "a venue on day 2"
+    assert all(value > 0 for value in measured.figures.values())
 
 
 async def test_the_history_has_every_trade(bench):
