@@ -355,7 +355,7 @@ def _refuse_foreign_pseudonyms(roster: Roster, listed: Sequence[ApiKey], api_key
 async def _owners(client: RaftbookClient, listed: Sequence[ApiKey]) -> Owners:
     from raftbook.serving.group.owners import KnownKey, Owners
 
-    fee_accounts = [one.get("fee_account") for one in await client.instruments(include_ended=True)]
+    fee_accounts = await client.fee_accounts()
     keys = (
         KnownKey(one["key_id"], one["name"], one["role"] == "trade", one["accounts"], one.get("revoked_at") is not None)
         for one in listed

@@ -15,6 +15,7 @@ from cli.display.errors import sentence_of
 from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
 from raftbook.formats.json.decimals import Decimals, Pair
 from raftbook.formats.json.typed.units import Goods
+from raftbook.vocabulary.types import SYMBOL_PATTERN, Reason
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
@@ -34,11 +35,22 @@ def _low_price(command: Mapping[str, object]) -> tuple[str, object] | None:
     return None
 
 
+async def instrument_named(client: RaftbookClient, symbol: str) -> Instrument | None:
+    """The instrument, even if it has ended. None if there is none."""
+    try:
+        return (await client.instruments(symbol=symbol))[0] if SYMBOL_PATTERN.fullmatch(symbol) else None
+    except ProblemError as problem:
+        if problem.code != Reason.UNKNOWN_SYMBOL:
+            raise
+    return None
+
+
 class NodeDecimals(Decimals):
     """Most commands never make it ask."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
+        self._ended: dict[str, Instrument | None] = {}
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
         """Only a price of zero or less makes it ask. For a replace without a symbol, the node has the last word."""
@@ -62,22 +74,22 @@ class NodeDecimals(Decimals):
         return None
 
     def _is_contract(self, symbol: str) -> bool | None:
-        found = self._instruments.get(symbol)
+        found = self._instrument(symbol)
         return None if found is None else "cap_price" in found
 
     def _symbols(self) -> Iterable[str]:
         return self._instruments
 
     def _of_instrument(self, symbol: str) -> Pair | None:
-        found = self._instruments.get(symbol)
+        found = self._instrument(symbol)
         return None if found is None else (found["price_decimals"], found["quantity_decimals"])
 
     def _quote_asset(self, symbol: str) -> str | None:
-        found = self._instruments.get(symbol)
+        found = self._instrument(symbol)
         return None if found is None else found.get("quote_asset")
 
     def _goods(self, symbol: str) -> Goods:
-        found = self._instruments.get(symbol)
+        found = self._instrument(symbol)
         return Goods(symbol) if found is None else Goods(symbol, found.get("base_asset"), found.get("title"))
 
     def _of_asset(self, asset: str) -> int | None:
@@ -95,9 +107,16 @@ class NodeDecimals(Decimals):
         kinds = {(self._of_instrument(one), self._quote_asset(one), self._goods(one)[1:]) for one in self._instruments}
         return self._ask(ask) if len(kinds) > 1 else next(iter(self._instruments), None)
 
+    def _instrument(self, symbol: str) -> Instrument | None:
+        if symbol in self._instruments:
+            return self._instruments[symbol]
+        if symbol not in self._ended:
+            self._ended[symbol] = self._ask(lambda client: instrument_named(client, symbol))
+        return self._ended[symbol]
+
     @cached_property
     def _instruments(self) -> dict[str, Instrument]:
-        listed = self._ask(lambda client: client.instruments(include_ended=True))
+        listed = self._ask(lambda client: client.instruments())
         return {one["symbol"]: one for one in listed}
 
     @cached_property

@@ -202,7 +202,7 @@ async def warn_of_account(client: RaftbookClient, account: str | None) -> bool:
     """Returns whether it has warned that the account is not known."""
     if account is not None:
         with suppress(RaftbookError):  # A gateway to shards cannot tell. The empty answer is still true.
-            found = await client.account(account)
+            found = await client.account(account, ended=0)
             tell_warning(found)
             return "warning" in found
     return False

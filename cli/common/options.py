@@ -27,7 +27,7 @@ from cli.display.errors import option_of
 from cli.display.output import OutputFormat
 from raftbook.vocabulary.commands import OF_NODES, AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
-from raftbook.vocabulary.types import MAX_INTEGER
+from raftbook.vocabulary.types import MAX_ENDED, MAX_INTEGER
 
 DEFAULT_ACCOUNT: Final = "default"
 _NEEDED: Final = inspect.Parameter.empty
@@ -255,8 +255,8 @@ def _plain_number(value: str | float, decimals: int | None = None) -> str | floa
     return plain
 
 
-def whole_number(minimum: int) -> Callable[[str], int]:
-    """A parser that takes an integer of at least `minimum`."""
+def whole_number(minimum: int, maximum: int | None = None) -> Callable[[str], int]:
+    """A parser that takes an integer from `minimum` to `maximum`."""
 
     def parse(value: str | int) -> int:
         try:
@@ -265,6 +265,8 @@ def whole_number(minimum: int) -> Callable[[str], int]:
             number = minimum - 1
         if number < minimum:
             raise typer.BadParameter(f"'{value}' is not valid; expected a whole number of {minimum} or more")
+        if maximum is not None and number > maximum:
+            raise typer.BadParameter(f"'{value}' is too large; expected at most {maximum}")
         return number
 
     return parse
@@ -320,6 +322,15 @@ def seconds(value: str | float) -> float:
 
 # ---------------------------------------------------------------- options of several commands
 
+Ended = Annotated[
+    int | None,
+    typer.Option(
+        "--ended",
+        metavar="N",
+        help="Of what has ended and has no positions, show only the last N.",
+        parser=whole_number(0, MAX_ENDED),
+    ),
+]
 Output = Annotated[OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON)]
 OutputOrCsv = Annotated[OutputFormat | None, _output_of(*OutputFormat)]
 """For commands whose answer is a list."""

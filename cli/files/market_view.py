@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from cli.common.decimals import instrument_named
 from cli.display.errors import WrongUsageError
 from cli.files.matcher import execute
 from raftbook.engine.exchange import Exchange
@@ -16,7 +17,16 @@ from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import NO_QUANTITY, TAIL, AddInstrument, Command, NewList, SetStatus, Settle
+from raftbook.vocabulary.commands import (
+    NO_QUANTITY,
+    TAIL,
+    AddInstrument,
+    AddQuestion,
+    Command,
+    NewList,
+    SetStatus,
+    Settle,
+)
 from raftbook.vocabulary.fields import Amount, Word
 from raftbook.vocabulary.records import AccountRecord, Instrument
 from raftbook.vocabulary.snapshot_rows import OrderRow
@@ -41,6 +51,7 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
     from raftbook.engine.state.order_book import OrderBook
 
+_NAMES_OF_ORDERS: Final = ("order_id", "client_order_id", "client_list_id")
 _ACCOUNTS_LEVEL: Final = 3
 """From this feature level on, accounts can have money, and can be blocked."""
 
@@ -90,16 +101,30 @@ def _of_one_shard(
     return cluster, [{name: one[name] for name in one if name != "shard"} for one in own]
 
 
+def _named_symbols(commands: Sequence[Command], orders: Iterable[Mapping[str, Any]]) -> set[str]:
+    """The symbols that the commands name, and those of the orders and lists that they may name or repeat."""
+    parts = [part for command in commands for part in (command, *getattr(command, "orders", ()))]
+    names = {getattr(part, field, None) for part in parts for field in _NAMES_OF_ORDERS} - {None}
+    symbols = {symbol for part in parts if (symbol := getattr(part, "symbol", None))}
+    symbols |= {
+        f"{one.question}-{answer}" for one in commands if isinstance(one, AddQuestion) for answer in one.answers
+    }
+    return symbols | {order["symbol"] for order in orders if names.intersection(map(order.get, _NAMES_OF_ORDERS))}
+
+
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
     """The part of the market that these commands concern."""
     cluster: Mapping[str, Any] = await client.cluster()
-    instruments: Sequence[Mapping[str, Any]] = await client.instruments(include_ended=True)
-    if is_gateway := "shards" in cluster:
-        cluster, instruments = _of_one_shard(cluster, instruments, commands)
     accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
     orders: list[Any] = []
     for account in sorted(accounts):
         orders += await client.orders(account=account, status="all")
+    instruments: Sequence[Mapping[str, Any]] = await client.instruments()
+    others = sorted(_named_symbols(commands, orders) - {one["symbol"] for one in instruments})
+    ended = [one for symbol in others if (one := await instrument_named(client, symbol)) is not None]
+    instruments = [*instruments, *ended]
+    if is_gateway := "shards" in cluster:
+        cluster, instruments = _of_one_shard(cluster, instruments, commands)
     # An account's orders may be anywhere, and a command may name one of them by its number alone.
     concerned = {getattr(command, "symbol", None) for command in commands} | {order["symbol"] for order in orders}
     books: dict[str, Mapping[str, Any]] = {}
@@ -127,7 +152,7 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         view = view._replace(limits=await _limits_of(client, cluster, sorted(accounts)))
     if is_gateway or view.feature_level < _ACCOUNTS_LEVEL:
         return view
-    view = view._replace(accounts=[await client.account(account) for account in sorted(accounts)])
+    view = view._replace(accounts=[await client.account(account, ended=0) for account in sorted(accounts)])
     is_about_money = any(hasattr(command, "asset") or getattr(command, "quote_asset", None) for command in commands)
     if not is_about_money and not any("quote_asset" in instrument for instrument in instruments):
         return view

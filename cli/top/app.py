@@ -48,7 +48,7 @@ NODE_TABLE_FRAME: Final = 3
 BOOK_DEPTH: Final = 50
 """Levels of each side, where the terminal is high enough."""
 HELP: Final = """\
-[b]raftbook top[/b] shows the cluster and all markets, as one node sees them.
+[b]raftbook top[/b] shows the cluster and its markets, as one node sees them.
 If that node fails, it continues at another one.
 
 [b]↑ ↓[/b]       choose a market            [b]enter[/b]    its book, live

@@ -23,7 +23,7 @@ def top(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Shows the cluster and all markets live on one screen.
+    """Shows the cluster and its markets live on one screen.
 
     Press ? for the keys. If the node fails, it continues at another one. With -o json it prints one snapshot, with
     rates measured over --interval.

@@ -1,4 +1,4 @@
-"""What `raftbook top` shows, from what nodes answer: the cluster, all markets, and rates."""
+"""What `raftbook top` shows, from what nodes answer: the cluster, its markets, and rates."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from cli.display.tables import Json
     from raftbook.client import RaftbookClient
 
+ENDED_SHOWN: Final = 20
+"""Of the markets that have ended, the screen has those that were added last."""
 TOTALS: Final = {"orders": "orders_accepted", "trades": "trades_executed", "submissions": "submissions_executed"}
 """Name of a rate -> the counter whose growth it is."""
 
@@ -28,7 +30,7 @@ class Source:
 
     async def read(self) -> dict[str, Any]:
         """The current data. Raises UnreachableError or ProblemError if no node returns it."""
-        tickers = await self.client.tickers()
+        tickers = await self.client.tickers(ended=ENDED_SHOWN)
         stale_since = self.client.stale_since
         # Of the same node: the client has left one that is cut off from the majority.
         cluster = await self.client.cluster()

@@ -424,6 +424,7 @@ class SyncClient(Blocking[RaftbookClient]):
     ledger = blocking(RaftbookClient.ledger)
     settlements = blocking(RaftbookClient.settlements)
     history = made_from(RaftbookClient.history, Runner.iterate)
+    fee_accounts = blocking(RaftbookClient.fee_accounts)
     instruments = blocking(RaftbookClient.instruments)
     schedule = blocking(RaftbookClient.schedule)
     payout = blocking(RaftbookClient.payout)

@@ -44,6 +44,7 @@ from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddInstrument
+from raftbook.vocabulary.types import MAX_ENDED
 
 if TYPE_CHECKING:
     from datetime import date
@@ -785,14 +786,64 @@ class RaftbookClient:
             if cursor is None:
                 return
 
-    async def instruments(self, *, include_ended: bool = False, **read: Unpack[ReadOptions]) -> Table[Instrument]:
-        """Returns the instruments with their status. Ended ones without positions need `include_ended`."""
+    async def instruments(
+        self,
+        *,
+        include_ended: bool = False,
+        symbol: str | None = None,
+        ended: int | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Instrument]:
+        """Returns the instruments with their status. Ended ones without positions need `include_ended`.
+
+        In an old venue, these are very many. Ask for one by its `symbol`, or for the last `ended` ones, up to 1,000.
+        """
+        if include_ended and ended is not None:
+            raise ValueError("give include_ended or ended, not both")
+        if symbol is not None or ended is not None or include_ended:
+            return documents_of(await self._read_some("/v1/instruments", read, symbol, ended))
+        return documents_of(await self._read("/v1/instruments", read))
+
+    async def _read_some(
+        self, path: str, read: ReadOptions, symbol: str | None, ended: int | None, member: str = ""
+    ) -> Answer:
+        """Reads a list with filters. If the node is too old for them, this filters the document, or its `member`."""
+        if symbol is None and ended is None:
+            return await self._read_all(path, read)
+        if ended is not None and (symbol is not None or not 0 <= ended <= MAX_ENDED):
+            raise ValueError(f"ended must be from 0 to {MAX_ENDED}, and cannot be combined with symbol")
         try:
-            return documents_of(await self._read("/v1/instruments", read, all="true" if include_ended else None))
+            return await self._read(path, read, symbol=symbol, ended=_text(ended))
+        except ProblemError as problem:
+            if problem.status != 400 or problem.members.get("field") not in ("symbol", "ended"):
+                raise
+        key = "question" if path == "/v1/questions" else "symbol"
+        if symbol is not None:
+            await self.book(symbol, depth=1, **read)  # It raises if there is no such instrument.
+        answer = await self._read_all(path, read)
+        rows = cast("list[Any]", cast("Any", document_of(answer))[member] if member else answer.document)
+        kept = {symbol} if symbol is not None else {one.get(key) for one in await self.instruments(**read)}
+        kept.update([row[key] for row in reversed(rows) if row[key] not in kept][: ended or 0])
+        rows[:] = [row for row in rows if row[key] in kept]
+        return answer
+
+    async def _read_all(self, path: str, read: ReadOptions) -> Answer:
+        try:
+            return await self._read(path, read, all="true" if path == "/v1/instruments" else None)
         except ProblemError as problem:
             if problem.members.get("field") != "all":
                 raise
-        return await self.instruments(**read)  # A node of an earlier release has no instrument that has ended.
+        return await self._read(path, read)  # A node of an earlier release has no instrument that has ended.
+
+    async def fee_accounts(self, **read: Unpack[ReadOptions]) -> list[str]:
+        """Returns the accounts that get the fees of an instrument, even of one that has ended, sorted by name."""
+        try:
+            return sorted({one["account"] for one in documents_of(await self._read("/v1/fee-accounts", read))})
+        except ProblemError as problem:
+            if problem.status != 404:
+                raise
+        listed = await self.instruments(include_ended=True, **read)  # The node is of an earlier release.
+        return sorted({one["fee_account"] for one in listed if "fee_account" in one})
 
     async def schedule(self, symbol: str, **read: Unpack[ReadOptions]) -> Timetable:
         """Returns the schedule of an instrument, with its steps in the next seven days."""
@@ -804,9 +855,12 @@ class RaftbookClient:
         path = f"/v1/instruments/{quoted(symbol=symbol)}/payout"
         return cast("Payout", document_of(await self._read(path, read, price=str(plain(price)))))
 
-    async def questions(self, **read: Unpack[ReadOptions]) -> Table[Question]:
-        """Returns the questions, with the prices and the results of their answers."""
-        return documents_of(await self._read("/v1/questions", read))
+    async def questions(self, *, ended: int | None = None, **read: Unpack[ReadOptions]) -> Table[Question]:
+        """Returns the questions, with the prices and the results of their answers.
+
+        Of those that have ended and have no positions, it returns the last `ended`, by default all.
+        """
+        return documents_of(await self._read_some("/v1/questions", read, None, ended))
 
     async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
         """Returns all corrections and dividends, oldest first. Requires an admin key."""
@@ -873,9 +927,12 @@ class RaftbookClient:
             if cursor is None:
                 return rows
 
-    async def account(self, account: str, **read: Unpack[ReadOptions]) -> Account:
-        """Returns what an account may do, and which fees it pays."""
-        return cast("Account", document_of(await self._read(f"/v1/accounts/{quoted(account=account)}", read)))
+    async def account(
+        self, account: str, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]
+    ) -> Account:
+        """Returns what an account may do, and which fees it pays. `symbol` and `ended` are as in `tickers`."""
+        path = f"/v1/accounts/{quoted(account=account)}"
+        return cast("Account", document_of(await self._read_some(path, read, symbol, ended, "fees")))
 
     async def assets(self, **read: Unpack[ReadOptions]) -> Table[Asset]:
         """Returns all assets with their decimals."""
@@ -899,9 +956,14 @@ class RaftbookClient:
         """Returns all API keys by time of creation, revoked ones too. Requires an admin key."""
         return documents_of(await self._read("/v1/keys", read))
 
-    async def tickers(self, **read: Unpack[ReadOptions]) -> Tickers:
-        """Returns the best prices and the day's figures of all markets, and totals of the exchange."""
-        return cast("Tickers", document_of(await self._read("/v1/tickers", read)))
+    async def tickers(
+        self, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]
+    ) -> Tickers:
+        """Returns the best prices and the day's figures of all markets or of one, and totals of the exchange.
+
+        Of the markets that have ended and have no positions, it returns the last `ended`, by default all.
+        """
+        return cast("Tickers", document_of(await self._read_some("/v1/tickers", read, symbol, ended, "tickers")))
 
     async def cluster(self) -> Cluster:
         """Returns the state of the cluster as one node sees it. The client then knows all nodes."""

@@ -6,6 +6,7 @@ for an unknown one, unless it says otherwise. The pages ask a door. Only their o
 of its own, so that it can check and size an order while it is typed.
 
 venue            instruments, assets, feature level, totals, keys and voters
+listings         which instruments and questions a list has
 markets          status, ticker, depth, trades and schedule of an instrument
 orders           single orders and lists; order_search finds orders among very many
 accounts         balances, fees, and the totals of money

@@ -30,14 +30,13 @@ def amounts_of(state: State, account: str) -> list[tuple[str, int]]:
     return [] if known is None else [(asset, balance.amount) for asset, balance in known.balances.items()]
 
 
-def fees_of(state: State, account: str, symbol: str | None = None) -> list[tuple[str, int, int]]:
-    """The symbol and the FeeRates of a new order of the account, in one instrument or in all that have assets."""
-    books = state.exchange.books
-    return [
-        (book.symbol, fees.maker, fees.taker)
-        for book in (books.values() if symbol is None else [books[symbol]])
-        if (settlement := book.listing.settlement) is not None and (fees := settlement.fees_of(account))
-    ]
+def fees_of(state: State, account: str, symbol: str) -> FeeRates | None:
+    """The rates of a new order of the account. None if the instrument has no assets."""
+    settlement = state.exchange.books[symbol].listing.settlement
+    if settlement is None:
+        return None
+    fees = settlement.fees_of(account)
+    return fees.maker, fees.taker
 
 
 def active_accounts(state: State) -> Collection[str]:

@@ -42,15 +42,6 @@ def kept_trade(state: State, trade_id: int) -> Trade | None:
     return None
 
 
-def questions_of(state: State) -> dict[str, list[str]]:
-    """The symbols of each question's answers, all oldest first. O(instruments)."""
-    questions: dict[str, list[str]] = {}
-    for symbol, instrument in state.exchange.instruments.items():
-        if instrument.question is not None:
-            questions.setdefault(instrument.question, []).append(symbol)
-    return questions
-
-
 class Outcome(NamedTuple):
     """What a command would do. `amounts` and `shortfalls` have an account, an asset and an amount, and are sorted.
 

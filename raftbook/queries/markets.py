@@ -23,19 +23,9 @@ ShownOrder = tuple[int, int, int]
 """The id, the price and the displayed quantity of a resting order."""
 
 
-def listings_of(state: State, now: int, *, wants_all: bool) -> list[Callable[[], Json]]:
-    """The instruments as they are now, each as a function that writes it later. See `listing_writer`.
-
-    An instrument that has ended is listed only while it has positions, unless the caller wants all.
-    """
-    exchange = state.exchange
-    return [
-        listing_writer(exchange, symbol, now)
-        for symbol, book in exchange.books.items()
-        if wants_all
-        or book.status is not TradingStatus.ENDED
-        or (book.listing.contract is not None and book.listing.contract.holders)
-    ]
+def listing_of(state: State, symbol: str, now: int) -> Callable[[], Json]:
+    """An instrument as it is now, as a function that writes it later. See `listing_writer`."""
+    return listing_writer(state.exchange, symbol, now)
 
 
 def status_of(state: State, symbol: str) -> TradingStatus:
@@ -134,6 +124,11 @@ def kept_trades(state: State, symbol: str) -> tuple[list[bytes], bool]:
     book = state.exchange.books.get(symbol)
     kept = [] if book is None else book.trades[-TRADES_KEPT:]
     return kept, len(kept) < TRADES_KEPT and (book is None or not book.has_dropped_trades)
+
+
+def has_dropped_trades(state: State, symbol: str) -> bool:
+    """Whether the instrument has traded, but its book is archived. Then only the history has its trades."""
+    return state.exchange.books[symbol].has_dropped_trades
 
 
 def recent_trades(state: State, symbol: str, from_trade_id: int | None = None, limit: int | None = None) -> list[Trade]:

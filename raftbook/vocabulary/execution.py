@@ -23,15 +23,16 @@ from raftbook.vocabulary.event_bytes import (
     field_at,
     is_refusal,
     may_be_of_list,
+    text_at,
 )
-from raftbook.vocabulary.events import OrderEvent, place_of
+from raftbook.vocabulary.events import OrderEvent, OrderState, place_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from mypy_extensions import i64
 
-    from raftbook.vocabulary.events import Event, Indication, OrderState
+    from raftbook.vocabulary.events import Event, Indication
     from raftbook.vocabulary.records import Instrument
 
 
@@ -39,6 +40,7 @@ _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "o
 
 APART: Final = -2
 """An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
+_SYMBOL_AT: Final[int] = place_of(OrderState, "symbol")
 _MARK_BYTES: Final = 24
 _SEQUENCE: Final[i64] = place_of(OrderEvent, "sequence")
 
@@ -278,6 +280,11 @@ class Execution:
             raw = self.order_bytes()
             self._order = decode_orders(raw) if are_orders(raw, 0) else decode_order(raw)
         return self._order
+
+    def order_symbol(self) -> str:
+        """The symbol of `order`, which must exist as bytes. It decodes no other field."""
+        raw = self.order_bytes()
+        return text_at(raw, field_at(raw, _SYMBOL_AT)).decode()
 
     def event_bytes(self) -> bytes:
         """The events, one after the other, of an execution that has them as bytes."""

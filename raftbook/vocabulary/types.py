@@ -74,6 +74,8 @@ TITLE_PATTERN: Final = re.compile(r"[^\x00-\x1f\x7f-\x9f]{1,200}")
 TIME_ZONE_PATTERN: Final = re.compile(r"[A-Za-z0-9_+/\-]{1,64}", re.ASCII)
 """Shape of the IANA name of a time zone; match it with `fullmatch`."""
 
+MAX_ENDED: Final = 1_000
+"""The largest value of the filter `ended` of a list."""
 ALL_ACCOUNTS: Final = "*"
 """The only item in the `accounts` of a key that may use every account."""
 

@@ -230,12 +230,13 @@ def revoke(
 def show(
     *,
     account: str = typer.Argument(metavar="ACCOUNT", help="The account, such as alice."),
+    ended: options.Ended = None,
     read: options.Read,
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Shows whether an account is blocked, and which fees it pays."""
-    found = talk(access, lambda client: client.account(account, **read._asdict()))
+    found = talk(access, lambda client: client.account(account, ended=ended, **read._asdict()))
     print_result(found, output, account_table)
     tell_warning(found)
 

@@ -169,6 +169,8 @@ def settle(
 
 @question_app.command("list")
 @options.grouped
-def list_questions(*, read: options.Read, access: Access, output: options.Output = None) -> None:
+def list_questions(
+    *, ended: options.Ended = None, read: options.Read, access: Access, output: options.Output = None
+) -> None:
     """Lists the questions, with the prices and the results of their answers."""
-    print_result(talk(access, lambda client: client.questions(**read._asdict())), output, questions_view)
+    print_result(talk(access, lambda client: client.questions(ended=ended, **read._asdict())), output, questions_view)

@@ -48,8 +48,8 @@ async def _trades_of_uncross(symbol: str, client: RaftbookClient) -> str | None:
 async def canceling(symbol: str, client: RaftbookClient) -> str:
     """The end of a sentence about a step that empties the book."""
     trades = skipped_trades(await client.book(symbol, depth=1, consistency="linearizable"))
-    tickers = (await client.tickers())["tickers"]
-    count = sum(ticker["resting_orders"] for ticker in tickers if ticker["symbol"] == symbol)
+    tickers = (await client.tickers(symbol=symbol))["tickers"]
+    count = sum(ticker["resting_orders"] for ticker in tickers)
     words = f"cancels the orders of all accounts in {symbol}: {count:,} in the book, and any that wait outside it."
     return words if trades is None else f"{words} Nothing trades. In an uncross, {trades}."
 
@@ -64,8 +64,7 @@ async def of_ending(symbol: str, client: RaftbookClient) -> str:
 
 async def of_settling(payout: Json, status: str, client: RaftbookClient) -> str:
     ending = [] if status == "ended" else [await of_ending(payout["symbol"], client)]
-    instruments = await client.instruments(include_ended=True)
-    is_answer = any(one["symbol"] == payout["symbol"] and "question" in one for one in instruments)
+    is_answer = any("question" in one for one in await client.instruments(symbol=payout["symbol"]))
     return "\n".join([f"{payout_words(payout)}.", *ending, _RULED_OUT if is_answer else _CORRECTABLE])
 
 

@@ -253,11 +253,7 @@ def follow(
 
 async def _pages(client: Any, what: str, account: str | None, **conditions: object) -> AsyncIterator[Any]:
     """The transfers of a fee account include the fees that it collects. So fills and transfers add up for it too."""
-    is_of_fees = (
-        what == "transfers"
-        and account is not None
-        and any(one.get("fee_account") == account for one in await client.instruments(include_ended=True))
-    )
+    is_of_fees = what == "transfers" and account is not None and account in await client.fee_accounts()
     async for page in client.history("ledger" if is_of_fees else what, account=account, **conditions):
         if is_of_fees:
             page[:] = _as_transfers(page)

@@ -72,11 +72,14 @@ def trades(
 def instruments(
     *,
     everything: bool = options.flag("--all", "Also list those that have ended and have no positions."),
+    symbol: str | None = typer.Option(
+        None, "--symbol", metavar="SYMBOL", help="Only this instrument, even if it has ended."
+    ),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
     """Lists the instruments with their trading status, and the next step of their schedules."""
-    found = talk(access, lambda client: client.instruments(include_ended=everything, **read._asdict()))
+    found = talk(access, lambda client: client.instruments(include_ended=everything, symbol=symbol, **read._asdict()))
     table = partial(FittingTable, "instruments", INSTRUMENTS)
     print_result(found, output, table, partial(print_rows, INSTRUMENT_COLUMNS))

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final
@@ -452,7 +453,8 @@ class NodeService:
     def collect_metrics(self) -> Iterator[Metric]:
         """For Prometheus."""
         exchange = self.state.exchange
-        statuses = [*exchange.statuses.values()]
+        statuses = Counter(book.status for book in exchange.live_books.values())
+        statuses[TradingStatus.ENDED] += exchange.catalog.ended_count
         unpaid = [book.listing.contract for book in exchange.timetable.unpaid]
         figures = NodeFigures(
             status=self.status(),
@@ -465,7 +467,7 @@ class NodeService:
             deposited={
                 asset: exchange.funds.came_in[asset] / 10**record.decimals for asset, record in exchange.assets.items()
             },
-            instruments={status.label: statuses.count(status) for status in TradingStatus},
+            instruments={status.label: statuses[status] for status in TradingStatus},
             unpaid_positions=sum(len(contract.holders) for contract in unpaid if contract is not None),
         )
         return self._measurements.collect(figures)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from bisect import insort
 from heapq import heappush
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.calendar import Calendar
@@ -57,6 +58,8 @@ class Catalog:
         "ended_visits",
         "fee_accounts",
         "live",
+        "pairs",
+        "pairs_by_decimals",
         "questions",
         "quote_assets",
         "stored",
@@ -77,6 +80,10 @@ class Catalog:
         self.fee_accounts: dict[str, None] = {}
         self.base_assets: dict[str, None] = {}
         self.quote_assets: dict[str, None] = {}
+        self.pairs: dict[str, int] = {}
+        """The place of each instrument with a base asset, in listing order."""
+        self.pairs_by_decimals: dict[int, list[str]] = {}
+        """The same symbols, by the most decimals that a price or a quantity has."""
         self.ended_visits = 0
 
     @property
@@ -143,6 +150,7 @@ class Catalog:
         instrument = row.instrument
         self.stored[instrument.symbol] = packed
         self.index(instrument)
+        self._index_pair(instrument, row.place)
         if row.last_price is not None:
             self._index_market(instrument, row.place)
         if instrument.quote_asset is not None and instrument.fee_account is not None:
@@ -159,6 +167,7 @@ class Catalog:
         listing.is_spot = instrument.base_asset is not None
         book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
         self.index(instrument)
+        self._index_pair(instrument, book.place)
         if instrument.quote_asset is None or instrument.fee_account is None:
             return
         quote = self._assets[instrument.quote_asset]
@@ -180,6 +189,15 @@ class Catalog:
         if instrument.quote_asset is not None:
             self.quote_assets[instrument.quote_asset] = None
 
+    def _index_pair(self, instrument: Instrument, place: int) -> None:
+        if instrument.base_asset is None or instrument.symbol in self.pairs:
+            return
+        last_place = next(reversed(self.pairs.values()), place)
+        self.pairs[instrument.symbol] = place
+        if place < last_place:  # An older instrument has got its assets.
+            self.pairs = dict(sorted(self.pairs.items(), key=itemgetter(1)))
+        self.pairs_by_decimals.setdefault(_decimals_of(instrument), []).append(instrument.symbol)
+
     def _index_market(self, instrument: Instrument, place: int) -> None:
         if instrument.base_asset is not None and instrument.quote_asset is not None:
             markets = self.ended_markets.setdefault((instrument.base_asset, instrument.quote_asset), [])
@@ -200,6 +218,8 @@ class Catalog:
     def forget(self, book: OrderBook) -> None:
         """Drop a live book without a trace. Only a mirror of the tape does this."""
         del self.live[book.symbol], self.stored[book.symbol]
+        if self.pairs.pop(book.symbol, None) is not None:
+            self.pairs_by_decimals[_decimals_of(book.instrument)].remove(book.symbol)
         question = book.instrument.question
         if question is not None and question in self.questions:
             self.questions[question].remove(book.symbol)
@@ -229,3 +249,7 @@ class Catalog:
             contract.settlement_price, contract.is_ruled_out = row.settlement_price, row.is_ruled_out
             contract.correctable_until = NONE if row.correctable_until is None else row.correctable_until
         return book
+
+
+def _decimals_of(instrument: Instrument) -> int:
+    return max(instrument.price_decimals, instrument.quantity_decimals)

@@ -127,7 +127,7 @@ class Decimals:
 
     @cached_property
     def _widest(self) -> Pair | None:
-        """For an order that is still on its way: it may be in any instrument. O(instruments)."""
+        """For an order that is still on its way: it may be in any live instrument."""
         pairs = list(filter(None, map(self._of_instrument, self._symbols())))
         return (max(price for price, _ in pairs), max(quantity for _, quantity in pairs)) if pairs else None
 
@@ -140,7 +140,7 @@ class ExchangeDecimals(Decimals):
         self._may_see = may_see
 
     def _symbols(self) -> Iterable[str]:
-        return self._exchange.instruments
+        return self._exchange.live_books
 
     def _of_instrument(self, symbol: str) -> Pair | None:
         found = self._exchange.instruments.get(symbol)

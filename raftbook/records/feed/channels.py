@@ -37,6 +37,7 @@ from raftbook.records.feed.merging import merged
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.tape.blocks import Blocks
 from raftbook.tape.records import encode_books, size_of_books
+from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 
 Message = Json
@@ -94,10 +95,20 @@ class MarketChannel(NamedTuple):
             else feed.resting_order_count(self.symbol)
         )
 
+    def needs_history(self, feed: Feed) -> bool:
+        """Whether its snapshot has trades that the book no longer keeps."""
+        return self.name == TRADES and feed.exchange.books[self.symbol].has_dropped_trades
+
+    def trades_snapshot(self, feed: Feed, trades: list[Trade], complete_from: int) -> Message:
+        """Trades before the log index `complete_from` may be missing."""
+        message = trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed))
+        is_whole = len(trades) == TRADES_IN_SNAPSHOT and trades[0].log_index >= complete_from
+        return message if is_whole or not complete_from else {**message, "complete_from": complete_from}
+
     def snapshot(self, feed: Feed) -> Snapshot:
         if self.name == TRADES:
             trades = feed.latest_trades(self.symbol, TRADES_IN_SNAPSHOT)
-            return Snapshot(trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed)))
+            return Snapshot(self.trades_snapshot(feed, trades, feed.index + 1 if self.needs_history(feed) else 0))
         book, log_time = feed.exchange.books[self.symbol], feed.log_time(self.symbol)
         assert book.sequence == self.head(feed), "the feed has all that the exchange has applied"
         instrument, sides = book.instrument, {"bids": book.bids, "asks": book.asks}
@@ -253,10 +264,10 @@ class AccountPositions(NamedTuple):
         return feed.index
 
     def size(self, feed: Feed) -> int:
-        return len(feed.exchange.books)
+        return len(feed.exchange.live_books)
 
     def snapshot(self, feed: Feed) -> Snapshot:
-        """O(instruments)."""
+        """O(live instruments)."""
         place: Message = {"type": "snapshot", "sequence": feed.index, "timestamp": feed.exchange.time}
         positions = [record_to_json(position) for position in feed.exchange.positions(self.account)]
         return Snapshot({**self.names(), **place, "positions": positions})

@@ -7,7 +7,7 @@ A caller with a key for some accounts gets the events of these accounts, and wha
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, final
 
 from librt.strings import BytesWriter
@@ -33,8 +33,11 @@ _Raw: Final = Raw
 class ReportWriter:
     """Writes reports as one caller may see them. They must be its own (`is_own`). JSON stays as it is."""
 
-    def __init__(self, instruments: Mapping[str, Instrument], caller: Caller) -> None:
+    def __init__(
+        self, instruments: Mapping[str, Instrument], caller: Caller, live_symbols: Collection[str] = ()
+    ) -> None:
         self.instruments = instruments
+        self.live_symbols = live_symbols
         self._caller = caller
         self._sees_all = caller.sees_all
         self._out = BytesWriter()

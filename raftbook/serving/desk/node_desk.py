@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, cast
 
@@ -23,6 +24,7 @@ from raftbook.formats.json import Admit, Conditions, admitted, command_from_fiel
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
 from raftbook.security.hmac_secrets import read_master
+from raftbook.serving.desk.archived_trades import latest_trades
 from raftbook.serving.desk.caller import Caller, Rules
 from raftbook.serving.desk.desk import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.desk.disclosure import ReportWriter
@@ -62,7 +64,7 @@ class NodeDesk(Desk):
         self.reads: Reads = service
         master_file = config.security.hmac_master_file
         self.hmac_master = None if master_file is None else read_master(Path(master_file))
-        self.delivery = Delivery(lambda: service.feed, self.slices)
+        self.delivery = Delivery(lambda: service.feed, self.slices, partial(latest_trades, service.history))
         self.stale_notices = StaleNotices(lambda: service.stale_since)
         service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
 
@@ -171,7 +173,8 @@ class NodeDesk(Desk):
         return self._reception.submit(caller, commands, wait_s, when_joined)
 
     def writer(self, caller: Caller) -> ReportWriter:
-        return ReportWriter(self._service.state.exchange.instruments, caller)
+        exchange = self._service.state.exchange
+        return ReportWriter(exchange.instruments, caller, exchange.live_books)
 
     async def control_session(
         self, caller: Caller, session_id: int, action: SessionAction, *, refuses_loss: bool

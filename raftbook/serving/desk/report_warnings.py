@@ -16,6 +16,7 @@ from typing import Final
 from raftbook.basics.near_names import MOST_COMPARED, nearest
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
+from raftbook.queries.listings import live_symbols, other_spellings
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.order_warnings import warning_of_orders
 from raftbook.serving.desk.reads import Reads
@@ -127,8 +128,9 @@ class _Spellings:
         for name in names:
             self._names.setdefault(name.lower(), []).append(name)
 
-    def warning(self, name: str) -> str | None:
-        other = next((other for other in self._names.get(name.lower(), ()) if other != name), None)
+    def warning(self, name: str, more: Iterable[str] = ()) -> str | None:
+        """`more` are further spellings of the name that exist."""
+        other = next((other for other in chain(self._names.get(name.lower(), ()), more) if other != name), None)
         if other is None:
             return None
         return f"the {self._kind} {other} exists too; case matters in names, so {name} is a separate {self._kind}"
@@ -178,7 +180,9 @@ class ReportWarnings:
             warnings.append(self._assets.warning(command.asset))
             warnings.append(warning_of_asset(command.asset, command.decimals))
         if isinstance(command, AddInstrument):
-            warnings.append(self._instruments.warning(command.symbol))
+            warnings.append(
+                self._instruments.warning(command.symbol, other_spellings(self._reads.state, command.symbol))
+            )
         if isinstance(command, SetSchedule):
             warnings.append(warning_of_days(command))
             if has_other_offsets(command, self._reads.log_time_now):
@@ -195,7 +199,7 @@ class ReportWarnings:
 
     @cached_property
     def _instruments(self) -> _Spellings:
-        return _Spellings("instrument", self._reads.state.exchange.instruments)
+        return _Spellings("instrument", live_symbols(self._reads.state))
 
     def _of_fees(self, symbol: str, account: str | None) -> str | None:
         exchange = self._reads.state.exchange

@@ -435,7 +435,8 @@ class Exchange:
         """There is something to receive."""
         self._is_over = False
         self._unwritten_bytes: int | None = None
-        """What is left of the body that the answer has announced; None where the connection's end is its end."""
+        """What is left of the body that the answer has announced; None if it has announced no length."""
+        self._is_chunked = False
         self.held_bytes = 0
         """Of the body, read or not: they count until the answer is written."""
         self.has_begun = False
@@ -524,6 +525,9 @@ class Exchange:
                 self._begin(message["status"], message["headers"])
             return
         body = b"" if self.is_head else message.get("body", b"")
+        if self._is_chunked and not self.is_head:
+            chunk = b"%x\r\n%b\r\n" % (len(body), body) if body else b""
+            body = chunk if message.get("more_body", False) else chunk + b"0\r\n\r\n"
         if body:
             self._connection.transport.writelines((self._head, body))
         else:  # From Python 3.12 on, asyncio's `writelines` may wait for ever to send an empty last piece.
@@ -548,5 +552,6 @@ class Exchange:
         if length is None and status in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED):
             length = 0
         self._unwritten_bytes = length
-        self.keep_alive = self.keep_alive and length is not None
+        self._is_chunked = length is None and (b"transfer-encoding", b"chunked") in fields
+        self.keep_alive = self.keep_alive and (length is not None or self._is_chunked)
         self._head = answer_head(status, fields, is_last=not self.keep_alive)[self.probed_bytes :]

@@ -100,7 +100,7 @@ UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/attention": "looks at each instrument, in slices",
-    "/v1/questions": "looks at each instrument, in a child if they are many",
+    "/v1/questions": "looks at each live instrument",
     "/v1/needs": "looks at each instrument, in slices",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
@@ -108,6 +108,12 @@ SEARCHES = {
 }
 """Reads that look at more than they answer, and what bounds that."""
 COUNTED_MODULES = ("raftbook.", "sortedcontainers", "difflib")
+
+
+def status_of(path: str) -> int:
+    if path.endswith((*NO_REFERENCE_PRICE, NO_KEY)):
+        return 400
+    return 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
 
 
 async def market(size: int) -> MemoryNode:
@@ -209,9 +215,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
                 target = f"{path.format(**in_path)}?{query}&{signature if path in signed else ''}"
                 with counted(works, f"{path}?{query}".removesuffix("?")) as work:
                     answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
-                status = 404 if path in UNKNOWN else 409 if path.endswith(REFUSED) else 200
-                status = 400 if path.endswith((*NO_REFERENCE_PRICE, NO_KEY)) else status
-                assert answer.status_code == status, f"{target}: {answer.text}"
+                assert answer.status_code == status_of(path), f"{target}: {answer.text}"
                 work.answer_bytes = len(answer.content)
     channels = [MarketChannel(name, "S0") for name in MARKET_CHANNELS]
     for channel in (*channels, AccountOrders("alice"), AccountBalances("bob")):

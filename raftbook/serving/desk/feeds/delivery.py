@@ -15,16 +15,16 @@ import asyncio
 import time
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from math import inf
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
-from raftbook.basics.near_names import check_symbol
-from raftbook.errors import ProblemError, RaftbookError
+from raftbook.errors import NotReadyError, ProblemError, RaftbookError
+from raftbook.queries.listings import check_listed
 from raftbook.records.feed import Feed, MarketChannel, TapeChannel
-from raftbook.records.feed.channels import OwnFormat, Snapshot
+from raftbook.records.feed.channels import TRADES_IN_SNAPSHOT, OwnFormat, Snapshot
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.serving.desk.feeds.alarm import Alarm
@@ -34,6 +34,7 @@ from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces
 from raftbook.serving.server.formats.media_types import CBOR, JSON
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.serving.server.formats.slices import Items, Slices, pieces_of
+from raftbook.vocabulary.events import Trade
 
 REST: Final = 2
 """At most a third of the loop's time goes into delivery."""
@@ -45,8 +46,13 @@ MERGED_STEP_EVENTS: Final = 10_000
 """The same if the updates of an interval are merged. With more events, an interval has several updates."""
 STEP_TAPE_BYTES: Final = 1 << 17
 """The same for the tape. Its subscriber gets the next step only when it has read the earlier ones."""
+HISTORY_WAIT_S: Final = 5.0
+"""How long a snapshot waits for the trades of an archived book."""
 AHEAD_WAIT_S: Final = 5.0
 """How long a subscriber that is ahead of this node waits for it to catch up."""
+
+OldTrades = Callable[[str, int, float], Awaitable[tuple[list[Trade], int]]]
+"""Asks the history, as `latest_trades` in archived_trades.py. An instance has no history."""
 
 
 class MessageChannel(Protocol):
@@ -297,8 +303,9 @@ def _last_sequence(held: FeedUpdate) -> int:
 class Delivery:
     """All groups of a node, and the times of their messages. Use it only on the node's event loop."""
 
-    def __init__(self, feed: Callable[[], Feed], slices: Slices) -> None:
+    def __init__(self, feed: Callable[[], Feed], slices: Slices, old_trades: OldTrades | None = None) -> None:
         self._feed = feed
+        self._old_trades = old_trades
         self._slices = slices
         self._groups: dict[tuple[tuple[str, ...], Encoding, float], Group] = {}
         self._free_at = 0.0
@@ -332,7 +339,7 @@ class Delivery:
         """
         feed = self._feed()
         if isinstance(channel, MarketChannel) and not from_sequence:
-            check_symbol(channel.symbol, feed)
+            check_listed(feed, channel.symbol)
         key = (channel.key, encoding, interval_s)
         group = self._groups.get(key)
         if group is None:
@@ -409,6 +416,8 @@ class Delivery:
         head, size = group.channel.head(feed), group.channel.size(feed)
         if group.latest_snapshot is not None and group.latest_snapshot[0] == head:
             self._send_snapshot(group, *group.latest_snapshot)
+        elif self._old_trades and isinstance(group.channel, MarketChannel) and group.channel.needs_history(feed):
+            group.writing = asyncio.create_task(self._write_old_trades(group, group.channel, self._old_trades))
         elif self._slices.may_read_now(size):
             self._send_snapshot(group, head, group.framed([b"".join(group.snapshot(feed))]))
         else:
@@ -430,6 +439,17 @@ class Delivery:
             group.writing = None
             for subscription in group.lacking_snapshot:
                 _end(subscription, error)
+
+    async def _write_old_trades(self, group: Group, channel: MarketChannel, old_trades: OldTrades) -> None:
+        """If the history is behind, the snapshot says that trades are missing. The connection's other work goes on."""
+        try:
+            found = await old_trades(channel.symbol, TRADES_IN_SNAPSHOT, HISTORY_WAIT_S)
+        except NotReadyError:
+            found = [], self._feed().index + 1
+        await self._slices.turn()
+        feed, group.writing = self._feed(), None
+        self._send_snapshot(group, channel.head(feed), [group.encoding.frame(channel.trades_snapshot(feed, *found))])
+        group.latest_snapshot = None  # The history may know more for the next subscriber.
 
     def _send_snapshot(self, group: Group, head: int, pieces: list[bytes]) -> None:
         """Sends it to all who wait for it, and then the updates since."""
@@ -479,7 +499,7 @@ class Delivery:
         problem = ProblemError(409, "sequence_ahead", detail)
         try:
             if isinstance(channel, MarketChannel):
-                check_symbol(channel.symbol, feed)
+                check_listed(feed, channel.symbol)
         except ProblemError as unknown:
             problem = unknown
         fail(problem)

@@ -28,7 +28,7 @@ from raftbook.serving.server.formats.bodies import has_body, read_body
 from raftbook.serving.server.formats.headers import header_of, list_header_of
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import STALE_HEADER
-from raftbook.serving.server.formats.responses import response_of
+from raftbook.serving.server.formats.responses import response_of, streamed_response
 from raftbook.vocabulary.types import Role
 
 _KEY: Final = b"x-mbx-apikey"
@@ -52,8 +52,7 @@ class HttpApi:
         has_microseconds = False
         try:
             has_microseconds = wants_microseconds(header_of(scope, _TIME_UNIT))
-            answer = await self._answer(scope, receive, headers, has_microseconds)
-            response = response_of(answer, 200, JSON, headers)
+            response = await self._answer(scope, receive, headers, has_microseconds)
         except ClientDisconnect:
             return  # Nothing was done, and nobody reads an answer.
         except Exception as error:  # noqa: BLE001 (told by `refusal`)
@@ -63,7 +62,7 @@ class HttpApi:
 
     async def _answer(
         self, scope: Scope, receive: Receive, headers: dict[str, str], has_microseconds: bool
-    ) -> list[bytes]:
+    ) -> Response:
         place = "GET" if scope["method"] == "HEAD" else scope["method"], scope["path"]
         request = self._requests.get(place)
         if request is None:
@@ -89,7 +88,9 @@ class HttpApi:
         answer = await self._backend.answer(request, given, caller, signer, has_microseconds=has_microseconds)
         account = signer.account if signer is not None and request.role is Role.TRADE else None
         headers |= self._backend.limits.headers(caller, account)
-        return answer
+        if isinstance(answer, list):
+            return response_of(answer, 200, JSON, headers)
+        return await streamed_response(answer, JSON, headers, caller.check_current)
 
 
 def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_microseconds: bool = False) -> Response:

@@ -16,11 +16,10 @@ from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.reads import Reads
-from raftbook.serving.doors.binance.common.calls import is_listed
 from raftbook.serving.doors.binance.common.market_shapes import kline_of
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.klines import Chart, every_candle
-from raftbook.serving.doors.binance.handlers.market import Write, reference_of
+from raftbook.serving.doors.binance.handlers.market import Write, live_pairs, reference_of
 from raftbook.serving.doors.binance.handlers.tickers import LastDay, Rolling, Source, averages, read_window
 from raftbook.serving.doors.binance.market_streams import NOTHING, Stream
 from raftbook.vocabulary.event_bytes import decode_trade
@@ -131,6 +130,10 @@ class Summaries(Timed):
         super().__init__(reads, name, symbol)
         self.summary = summary
 
+    def symbols(self) -> Collection[str]:
+        """Those of its next event."""
+        return [self.symbol]
+
     def take(self, answers: Mapping[str, Json], time: int) -> None:
         """`answers` are those of its source, by symbol."""
         if self.symbol in answers:
@@ -141,10 +144,20 @@ class AllSummaries(Summaries):
     """The tickers that have changed, in an array. New readers get all."""
 
     _all: Mapping[str, Json] = {}
+    _live: Sequence[str] = ()
+    _wanted: Collection[str] = ()
+    _traded: Sequence[str] = ()
+
+    def symbols(self) -> Collection[str]:
+        """A market that ends is told once more, and then for as long as its window has trades."""
+        before, self._live = self._live, live_pairs(self._reads.state)
+        self._wanted = dict.fromkeys((*self._live, *before, *self._traded))
+        return self._wanted
 
     def take(self, answers: Mapping[str, Json], time: int) -> None:
         before = self._all
-        self._all = {symbol: self.summary.event(answer, symbol, time) for symbol, answer in answers.items()}
+        self._all = {symbol: self.summary.event(answers[symbol], symbol, time) for symbol in self._wanted}
+        self._traded = [symbol for symbol in self._wanted if answers[symbol]["count"]]
         changed = [one for symbol, one in self._all.items() if one | _TIMES != before.get(symbol, {}) | _TIMES]
         if changed:
             self.tell([changed])
@@ -158,8 +171,8 @@ class AllSummaries(Summaries):
 async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDesk) -> None:
     """These streams have this source. It is asked once for all."""
     known, now = instruments_of(desk.reads.state), desk.reads.log_time_now
-    symbols = {stream.symbol for stream in streams}
-    wanted = [one for one in known.values() if ("" in symbols or one.symbol in symbols) and is_listed(one)]
+    symbols = dict.fromkeys(symbol for stream in streams for symbol in stream.symbols())
+    wanted = [known[symbol] for symbol in symbols]
     write = await source(desk.reads, wanted, now)
     answers: dict[str, Json] = {}
     for instrument in wanted:
@@ -196,10 +209,11 @@ class Klines(Timed):
 
     async def refresh(self) -> None:
         state, now = self._reads.state, self._reads.log_time_now
-        trades, _ = kept_trades(state, self.symbol)
+        trades, is_all = kept_trades(state, self.symbol)
         settled = trades_known_until(state, self.symbol, now - self.SETTLED_NS)
         place = bisect_right(trades, self._last_id, key=trade_id_of)
-        if place == len(trades) and (not trades or self._interval.end_of(self._start) > settled):
+        has_news = place < len(trades) if trades else not self._candles  # An archived book keeps no trades.
+        if (is_all and not trades) or (not has_news and self._interval.end_of(self._start) > settled):
             return
         if place:
             for trade in map(decode_trade, trades[place:]):
@@ -208,7 +222,7 @@ class Klines(Timed):
         else:
             self._candles = await self._chart.traded(self._reads, self._start, now, self.KEPT)
             # The history may know later trades than these. If the answer is full, it may lack some of them.
-            last_id = max([trade_id_of(trades[-1]), *(candle.last_trade_id for candle in self._candles)])
+            last_id = max([0, *map(trade_id_of, trades[-1:]), *(candle.last_trade_id for candle in self._candles)])
             self._last_id = last_id if len(self._candles) < self.KEPT else 0
         events: list[object] = []
         for candle in islice(every_candle(self._candles, self._interval, self._start, now), self.KEPT):

@@ -149,6 +149,8 @@ class ApiSession(MessageSession):
             pieces = await self._backend.answer(
                 request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
             )
+            if not isinstance(pieces, list):  # A frame begins with its length.
+                pieces = [piece async for piece in pieces]
             account = signer.account if signer is not None and request.role is Role.TRADE else None
             return pieces[0] if len(pieces) == 1 else LongResult(pieces), account
         assert own is not None

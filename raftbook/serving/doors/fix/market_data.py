@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from math import inf
 from typing import Final
 
-from raftbook.basics.near_names import check_symbol
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.formats.fix import kinds, tags
 from raftbook.formats.fix.codec import Message
+from raftbook.queries.listings import check_listed
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
 from raftbook.serving.desk.feeds.outlet import Outlet
@@ -200,7 +200,7 @@ class MarketData:
     def _check_symbols(self, channels: Sequence[BookChannel]) -> None:
         try:
             for channel in channels:
-                check_symbol(channel.symbol, self._reads.feed)
+                check_listed(self._reads.feed, channel.symbol)
         except ProblemError as problem:
             raise NotServedError(Obstacle.UNKNOWN_SYMBOL, problem.detail) from None
 

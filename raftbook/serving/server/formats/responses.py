@@ -1,12 +1,16 @@
-"""HTTP answers whose body is in pieces (slices.py)."""
+"""HTTP answers whose body is in pieces (slices.py and long_lists.py)."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
+
+from raftbook.errors import RaftbookError
+from raftbook.serving.server.formats import long_lists
 
 
 def response_of(pieces: Sequence[bytes], status: int, media_type: str, headers: Mapping[str, str]) -> Response:
@@ -29,3 +33,45 @@ class _LongResponse(Response):
             await send({"type": "http.response.body", "body": piece, "more_body": True})
             await asyncio.sleep(0)
         await send({"type": "http.response.body", "body": last})
+
+
+async def streamed_response(
+    pieces: AsyncGenerator[bytes], media_type: str, headers: Mapping[str, str], check: Callable[[], None]
+) -> Response:
+    """An answer that is sent while it is made, unless it is short. `check` raises if the client may read no more."""
+    held = bytearray()
+    async for piece in pieces:
+        check()
+        held += piece
+        if len(held) > long_lists.HELD_BYTES:
+            return _StreamedResponse(bytes(held), pieces, media_type, headers, check)
+    return Response(bytes(held), 200, headers, media_type)
+
+
+class _StreamedResponse(Response):
+    """After a failure, the server closes the connection without the last chunk. So no part looks like the whole."""
+
+    def __init__(
+        self,
+        first: bytes,
+        rest: AsyncGenerator[bytes],
+        media_type: str,
+        headers: Mapping[str, str],
+        check: Callable[[], None],
+    ) -> None:
+        super().__init__(None, 200, headers, media_type)
+        del self.headers["content-length"]
+        self._first, self._rest, self._check = first, rest, check
+
+    async def __call__(self, scope: Scope, _receive: Receive, send: Send) -> None:
+        if scope["http_version"] != "1.0":
+            self.headers["transfer-encoding"] = "chunked"
+        async with aclosing(self._rest):
+            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+            with suppress(RaftbookError):
+                if scope["method"] != "HEAD":
+                    await send({"type": "http.response.body", "body": self._first, "more_body": True})
+                    async for piece in self._rest:
+                        self._check()
+                        await send({"type": "http.response.body", "body": piece, "more_body": True})
+                await send({"type": "http.response.body", "body": b""})

@@ -10,6 +10,7 @@ A read says how many orders or levels it may look at, before it looks at any:
 
 Most of the time goes into turning orders, events and reports into JSON or CBOR. So a handler returns them as Items,
 which are written a slice at a time. An answer stays a list of pieces until it is sent, since even one copy can be long.
+Lists of all instruments are too long even for that (long_lists.py).
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ PART: Final = 500
 _T = TypeVar("_T")
 _TOGETHER: Final = 16
 """How many elements are encoded with one call, which is faster than one by one."""
-_MAP: Final = 0xA0
+MAP: Final = 0xA0
 
 
 class Items(NamedTuple):
@@ -249,7 +250,7 @@ def _cbor(value: object) -> Iterator[bytes]:
             else:
                 yield _cbor_bytes(elements)[len(head(ARRAY, len(elements))) :]
     elif _has_items(value):
-        yield head(_MAP, len(value))
+        yield head(MAP, len(value))
         for name, member in value.items():
             yield _cbor_bytes(name)
             yield from _cbor(member)

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncGenerator
 from weakref import WeakValueDictionary
 
 from raftbook.serving.desk.caller import Caller
@@ -14,6 +15,7 @@ from raftbook.serving.doors.binance.common.forms import check_forms
 from raftbook.serving.doors.binance.common.keys import Signatures
 from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
+from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.vocabulary.types import Role
 
@@ -43,13 +45,17 @@ class Backend:
         submit: Submit | None = None,
         *,
         has_microseconds: bool,
-    ) -> list[bytes]:
-        """The answer as JSON, in pieces. Raises BinanceError or RaftbookError."""
+    ) -> list[bytes] | AsyncGenerator[bytes]:
+        """The answer as JSON, in pieces. Those of Parts are made later. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await (request.handle(call) if self.rules is None else self._handle_by_rules(request, call))
         self.limits.count_success(request.name)
-        return await self.desk.encoded(caller, in_microseconds(document) if has_microseconds else document, JSON)
+        if has_microseconds:
+            document = in_microseconds(document)
+        if request.role is not Role.TRADE and has_parts(document):
+            return pieces_in_turns(document, JSON, self.desk.slices)
+        return await self.desk.encoded(caller, document, JSON)
 
     async def _handle_by_rules(self, request: Request, call: Call) -> object:
         """The commands of an account take turns, so that the filters count the orders that were sent just before."""

@@ -133,11 +133,15 @@ def no_such_symbol(stale_since: int | None) -> BinanceError:
 
 def is_listed(instrument: Instrument) -> bool:
     """Whether Binance's clients can trade it: they need its assets, and stream names have it in small letters."""
-    return instrument.base_asset is not None and instrument.symbol == instrument.symbol.upper()
+    return instrument.base_asset is not None and is_in_capitals(instrument.symbol)
+
+
+def is_in_capitals(symbol: str) -> bool:
+    return symbol == symbol.upper()
 
 
 Handler = Callable[[Call], Awaitable[object]]
-"""Its answer is a document of plain values, Raw JSON and Items."""
+"""Its answer is a document of plain values, Raw JSON, Items and Parts."""
 
 
 class Parameter(NamedTuple):

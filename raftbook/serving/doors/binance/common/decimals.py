@@ -13,9 +13,10 @@ import msgspec
 
 from raftbook.cluster.config.binance_rules import PRECISION
 from raftbook.queries import State
-from raftbook.queries.venue import instruments_of
-from raftbook.serving.doors.binance.common.calls import is_listed
+from raftbook.queries.listings import pairs_by_decimals
+from raftbook.serving.doors.binance.common.calls import is_in_capitals
 from raftbook.serving.doors.binance.common.market_shapes import Kline
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 
 _ENDINGS: Final = ("Price", "Qty", "Quantity", "Notional", "Size", "Volume", "Position")
@@ -38,12 +39,12 @@ _OF_KLINES: Final = [name for name in Kline._fields if not name.endswith(("_time
 
 def decimals_in(state: State) -> int:
     """Eight, unless an instrument has a finer tick or lot than Binance can have."""
-    listed = filter(is_listed, instruments_of(state).values())
-    return max([PRECISION, *(max(one.price_decimals, one.quantity_decimals) for one in listed)])
+    pairs = pairs_by_decimals(state)
+    return max((one for one in pairs if one > PRECISION and any(map(is_in_capitals, pairs[one]))), default=PRECISION)
 
 
 def with_decimals(value: Any, decimals: int, short_names: frozenset[str] = _OF_MARKETS) -> Any:
-    """A copy of a document. It may have plain values, Raw JSON and Items."""
+    """A copy of a document. It may have plain values, Raw JSON, Items and Parts."""
     kind = type(value)
     if kind is dict:
         return _of_object(value, decimals, _OF_EVENTS.get(value.get("e"), short_names))
@@ -51,6 +52,8 @@ def with_decimals(value: Any, decimals: int, short_names: frozenset[str] = _OF_M
         return [with_decimals(one, decimals, short_names) for one in value]
     if kind is Items:
         return Items(value.values, lambda one: with_decimals(value.write(one), decimals))
+    if kind is Parts:
+        return value.converted(lambda row: with_decimals(row, decimals))
     if kind is Kline:
         return value._replace(**{name: _of_numbers(getattr(value, name), decimals) for name in _OF_KLINES})
     if kind is msgspec.Raw:

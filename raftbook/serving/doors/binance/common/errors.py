@@ -72,6 +72,9 @@ INVALID_SIDE: Final = Fault(400, -1117, "Invalid side.")
 INVALID_RESTRICTIONS: Final = Fault(400, -1145, "Invalid cancelRestrictions")
 INVALID_PREVENTION: Final = Fault(400, -1013, "This symbol does not allow the specified self-trade prevention mode.")
 INVALID_INTERVAL: Final = Fault(400, -1120, "Invalid interval.")
+NO_TRADES_KEPT: Final = Fault(
+    410, INTERNAL.code, "This symbol has ended, and the history of this node no longer has its trades."
+)
 INVALID_SYMBOL: Final = Fault(400, -1121, "Invalid symbol.")
 INVALID_STATUS: Final = Fault(400, -1122, "Invalid symbolStatus.")
 OTHER_STATUS: Final = Fault(400, -1220, "The symbol's status does not match the requested symbolStatus.")

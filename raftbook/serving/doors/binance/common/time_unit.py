@@ -14,6 +14,7 @@ import msgspec
 
 from raftbook.serving.doors.binance.common.errors import INVALID_TIME_UNIT, BinanceError
 from raftbook.serving.doors.binance.common.market_shapes import Kline
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 
 _MILLISECOND: Final = 1_000
@@ -33,7 +34,7 @@ def wants_microseconds(unit: str | None) -> bool:
 
 
 def in_microseconds(value: Any) -> Any:
-    """A copy of a document. It may have plain values, Raw JSON and Items."""
+    """A copy of a document. It may have plain values, Raw JSON, Items and Parts."""
     kind = type(value)
     if kind is dict:
         return _of_object(value)
@@ -41,6 +42,8 @@ def in_microseconds(value: Any) -> Any:
         return [*map(in_microseconds, value)]
     if kind is Items:
         return Items(value.values, lambda one: in_microseconds(value.write(one)))
+    if kind is Parts:
+        return value.converted(in_microseconds)
     if kind is Kline:
         return value._replace(open_time=value.open_time * _MILLISECOND, close_time=_end_of(value.close_time))
     if kind is msgspec.Raw:

@@ -9,16 +9,17 @@ from typing import Final
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries.accounts import FeeRates, account_of, balances_of, fees_of
-from raftbook.queries.venue import assets_of, feature_level_of, instruments_of, progress_of
+from raftbook.queries.venue import assets_of, feature_level_of, fee_accounts_of, instruments_of, progress_of
 from raftbook.records.history.questions import TAKER, Find, Page
 from raftbook.serving.desk.list_pasts import order_states
 from raftbook.serving.desk.order_pasts import if_answered, last_change
 from raftbook.serving.doors.binance.common import market_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
-from raftbook.serving.doors.binance.handlers.market import find_trades, named_instruments
+from raftbook.serving.doors.binance.handlers.market import find_trades, live_pairs, named_symbols, rows_of
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
 from raftbook.serving.doors.binance.rules.listing import exchange_filters
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
@@ -83,9 +84,9 @@ async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[J
 
 
 async def account(call: Call) -> Json:
-    """The status and the balances of the account. Its commission is the highest that it pays in any instrument."""
+    """The status and the balances of the account. Its commission is the highest that it pays in a live instrument."""
     state, name = call.reads.state, call.known_signer.account
-    fees = _named_fees(call).values()
+    fees = [signer_fees(call, instruments_of(state)[symbol]) for symbol in live_pairs(state)]
     maker, taker = max((maker for maker, _ in fees), default=0), max((taker for _, taker in fees), default=0)
     is_active = account_of(state, name).status is AccountStatus.ACTIVE
     balances = {record.asset: record for record in balances_of(state, name)}
@@ -122,7 +123,7 @@ async def _changed_at(call: Call) -> int:
     """When the account last changed. If the history cannot tell, it is the time of the last entry of the log."""
     reads, name = call.reads, call.known_signer.account
     now = progress_of(reads.state).time
-    if any(instrument.fee_account == name for instrument in instruments_of(reads.state).values()):
+    if name in fee_accounts_of(reads.state):
         return now  # The history does not find trades by who gets their fees.
     if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
         return now
@@ -135,23 +136,18 @@ async def commission(call: Call) -> Json:
     return {"symbol": instrument.symbol, **shapes.commissions_to_json(signer_fees(call, instrument))}
 
 
-async def trade_fees(call: Call) -> list[Json]:
-    return [
-        {"symbol": symbol, "makerCommission": shapes.rate_text(maker), "takerCommission": shapes.rate_text(taker)}
-        for symbol, (maker, taker) in _named_fees(call).items()
-    ]
+async def trade_fees(call: Call) -> Parts:
+    def write(instrument: Instrument) -> Json:
+        maker, taker = map(shapes.rate_text, signer_fees(call, instrument))
+        return {"symbol": instrument.symbol, "makerCommission": maker, "takerCommission": taker}
 
-
-def _named_fees(call: Call) -> dict[str, FeeRates]:
-    named = named_instruments(call)
-    fees = fees_of(call.reads.state, call.known_signer.account, call.values.get("symbol"))
-    by_symbol = {symbol: (maker, taker) for symbol, maker, taker in fees}
-    return {instrument.symbol: by_symbol[instrument.symbol] for instrument in named}
+    return rows_of(call, await named_symbols(call), write)
 
 
 def signer_fees(call: Call, instrument: Instrument) -> FeeRates:
-    ((_, maker, taker),) = fees_of(call.reads.state, call.known_signer.account, instrument.symbol)
-    return maker, taker
+    rates = fees_of(call.reads.state, call.known_signer.account, instrument.symbol)
+    assert rates is not None, "a listed instrument has assets"
+    return rates
 
 
 # --- Limits ----------------------------------------------------------------------------------------------------------

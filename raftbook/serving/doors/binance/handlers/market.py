@@ -7,8 +7,11 @@ from typing import Final, Literal
 
 from raftbook.formats.json import Json, decimal_text
 from raftbook.market_data.aggregates import Aggregate, aggregates_of
+from raftbook.queries import State
+from raftbook.queries.listings import live_symbols, pair_symbols
 from raftbook.queries.markets import (
     depth_of,
+    has_dropped_trades,
     kept_trades,
     last_price_of,
     recent_trades,
@@ -17,22 +20,34 @@ from raftbook.queries.markets import (
 )
 from raftbook.queries.venue import assets_of, feature_level_of, instruments_of
 from raftbook.records.history.questions import Aggregates, Find, FindAggregates, FoundItem, Page
+from raftbook.serving.desk.archived_trades import latest_trades
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common import market_shapes
-from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, is_listed, matching, no_such_symbol
+from raftbook.serving.doors.binance.common.calls import (
+    TIMEOUT_S,
+    Call,
+    is_in_capitals,
+    is_listed,
+    matching,
+    no_such_symbol,
+)
 from raftbook.serving.doors.binance.common.errors import (
     BAD_COMBINATION,
     INVALID_STATUS,
     NO_REFERENCE_PRICE,
+    NO_TRADES_KEPT,
     OTHER_STATUS,
     BinanceError,
 )
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.serving.doors.binance.handlers.new_orders import LEVEL
 from raftbook.serving.doors.binance.rules.listing import exchange_filters, with_rules
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import TradingStatus
 
 Write = Callable[[Instrument], Json]
 """Makes what an answer says of one instrument."""
@@ -67,15 +82,14 @@ async def asset_details(call: Call) -> Json:
 
 async def exchange_info(call: Call) -> Json:
     values = call.values
-    state, listed = call.reads.state, _with_status(call, _named(call))
-    statuses = {one.symbol: status_of(state, one.symbol) for one in listed}
+    listed = await _with_status(call)
     if values["permissions"] is not None and "SPOT" not in values["permissions"]:
         listed = []
     has_sets = values["showPermissionSets"] is not False
-    has_lists, rules = feature_level_of(state) >= LEVEL, call.rules
+    has_lists, rules = feature_level_of(call.reads.state) >= LEVEL, call.rules
 
     def write(instrument: Instrument) -> Json:
-        status = statuses[instrument.symbol]
+        status = status_of(call.reads.state, instrument.symbol)
         entry = market_shapes.instrument_to_json(
             instrument, status, has_permission_sets=has_sets, has_lists=has_lists, is_strict=call.is_strict
         )
@@ -87,14 +101,14 @@ async def exchange_info(call: Call) -> Json:
         "serverTime": call.reads.log_time_now // MILLISECOND_NS,
         "rateLimits": call.limits.listed(call.caller),
         "exchangeFilters": exchange_filters(rules),
-        "symbols": Items(listed, write),
+        "symbols": rows_of(call, listed, write),
     }
 
 
 async def execution_rules(call: Call) -> Json:
     if sum(value is not None for value in call.values.values()) > 1:
         raise BinanceError(BAD_COMBINATION)
-    return {"symbolRules": Items(named_instruments(call), market_shapes.rules_to_json)}
+    return {"symbolRules": rows_of(call, await named_symbols(call), market_shapes.rules_to_json)}
 
 
 async def reference_price(call: Call) -> Json:
@@ -116,43 +130,61 @@ def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
 
 async def reference_calculation(call: Call) -> Json:
     """Binance answers so where it calculates no reference price. None of its methods gives the last price."""
-    named_instruments(call)
+    await named_symbols(call)
     raise BinanceError(NO_REFERENCE_PRICE)
 
 
-def named_instruments(call: Call) -> list[Instrument]:
+async def named_symbols(call: Call) -> list[str]:
     """Those of the parameters `symbol` and `symbols`, or all, that have the `symbolStatus`. A `symbol` must have it."""
-    found = _with_status(call, _named(call))
+    found = await _with_status(call)
     if not found and call.values.get("symbol") is not None:
         raise BinanceError(OTHER_STATUS)
     return found
 
 
-def _with_status(call: Call, instruments: list[Instrument]) -> list[Instrument]:
-    status, state = call.values.get("symbolStatus"), call.reads.state
-    if status is None:
-        return instruments
-    return [one for one in instruments if market_shapes.STATUSES[status_of(state, one.symbol)] == status]
+def live_pairs(state: State) -> list[str]:
+    """The symbols that this API lists, without those that have ended."""
+    known = instruments_of(state)
+    return [symbol for symbol in live_symbols(state) if is_listed(known[symbol])]
 
 
-def _named(call: Call) -> list[Instrument]:
-    symbols = call.values.get("symbols")
-    if call.values.get("symbol") is not None:
-        if symbols is not None:
-            raise BinanceError(BAD_COMBINATION)
-        return [call.instrument()]
-    known = instruments_of(call.reads.state)
+async def _with_status(call: Call) -> list[str]:
+    wanted, ended = call.values.get("symbolStatus"), market_shapes.STATUSES[TradingStatus.ENDED]
+
+    def is_wanted(symbol: str) -> bool:
+        state = call.reads.state
+        return wanted == (market_shapes.STATUSES[status_of(state, symbol)] if symbol in live_symbols(state) else ended)
+
+    symbols = _named(call)
     if symbols is None:
-        return [instrument for instrument in known.values() if is_listed(instrument)]
-    found = [known[symbol] for symbol in symbols if symbol in known and is_listed(known[symbol])]
-    if len(found) != len(symbols):
-        raise no_such_symbol(call.reads.stale_since)
+        await call.desk.slices.turn()
+        symbols = (pair_symbols if wanted in (None, ended) else live_pairs)(call.reads.state)
+    found: list[str] = []
+    async for part in call.desk.slices.parts(symbols):
+        found += (symbol for symbol in part if is_in_capitals(symbol) and (wanted is None or is_wanted(symbol)))
     return found
 
 
-def of_each(call: Call, instruments: Sequence[Instrument], write: Write) -> Json | Items:
+def _named(call: Call) -> list[str] | None:
+    symbols: list[str] | None = call.values.get("symbols")
+    if call.values.get("symbol") is not None:
+        if symbols is not None:
+            raise BinanceError(BAD_COMBINATION)
+        return [call.instrument().symbol]
+    known = instruments_of(call.reads.state)
+    if not all(symbol in known and is_listed(known[symbol]) for symbol in symbols or ()):
+        raise no_such_symbol(call.reads.stale_since)
+    return symbols
+
+
+def rows_of(call: Call, symbols: Sequence[str], write: Write) -> Parts:
+    return Parts.of(symbols, lambda symbol: write(instruments_of(call.reads.state)[symbol]))
+
+
+async def _of_each(call: Call, write: Write) -> Json | Parts:
     """An object if one `symbol` is asked for, and else an array."""
-    return Items(instruments, write) if call.values["symbol"] is None else write(instruments[0])
+    symbols = await named_symbols(call)
+    return rows_of(call, symbols, write) if call.values["symbol"] is None else write(call.instrument())
 
 
 # --- Books ------------------------------------------------------------------------------------------------------------
@@ -161,7 +193,8 @@ def of_each(call: Call, instruments: Sequence[Instrument], write: Write) -> Json
 async def depth(call: Call) -> Json:
     """`lastUpdateId` is the sequence of the instrument, so it is the same on all nodes."""
     limit = call.values["limit"]
-    (instrument,) = named_instruments(call)
+    (symbol,) = await named_symbols(call)
+    instrument = instruments_of(call.reads.state)[symbol]
     async with call.desk.reading(call.caller, 2 * limit):
         bids, asks = depth_of(call.reads.state, instrument.symbol, limit)
         sequence = call.reads.feed.sequence(instrument.symbol)
@@ -172,16 +205,16 @@ async def depth(call: Call) -> Json:
     return {"lastUpdateId": sequence, "bids": Items(bids, write), "asks": Items(asks, write)}
 
 
-async def book_tickers(call: Call) -> Json | Items:
-    return of_each(call, named_instruments(call), lambda instrument: best_prices(call.reads, instrument))
+async def book_tickers(call: Call) -> Json | Parts:
+    return await _of_each(call, lambda instrument: best_prices(call.reads, instrument))
 
 
-async def prices(call: Call) -> Json | Items:
+async def prices(call: Call) -> Json | Parts:
     def write(instrument: Instrument) -> Json:
         price = last_price_of(call.reads.state, instrument.symbol)
         return {"symbol": instrument.symbol, "price": decimal_text(price or 0, instrument.price_decimals)}
 
-    return of_each(call, named_instruments(call), write)
+    return await _of_each(call, write)
 
 
 def best_prices(reads: Reads, instrument: Instrument) -> Json:
@@ -197,11 +230,28 @@ def best_prices(reads: Reads, instrument: Instrument) -> Json:
 
 async def trades(call: Call) -> Items:
     instrument = call.instrument()
-    if call.values.get("fromId") is None:
-        found = recent_trades(call.reads.state, instrument.symbol, limit=call.values["limit"])
-    else:
+    if call.values.get("fromId") is not None:
         found = [decode_trade(answer.item) for answer in await find_trades(call, "trades")]
+        if not found:
+            await _check_kept(call, instrument.symbol)
+    elif has_dropped_trades(call.reads.state, instrument.symbol):
+        found = await _archived_trades(call, instrument.symbol, call.values["limit"])
+    else:
+        found = recent_trades(call.reads.state, instrument.symbol, limit=call.values["limit"])
     return Items(found, lambda trade: market_shapes.trade_to_json(trade, instrument))
+
+
+async def _archived_trades(call: Call, symbol: str, limit: int) -> list[Trade]:
+    found, _ = await latest_trades(call.reads.history, symbol, limit, TIMEOUT_S)
+    if not found:
+        raise BinanceError(NO_TRADES_KEPT)
+    return found
+
+
+async def _check_kept(call: Call, symbol: str) -> None:
+    """Binance's lists cannot say that they are incomplete. So it is an error if all trades of a symbol are lost."""
+    if has_dropped_trades(call.reads.state, symbol):
+        await _archived_trades(call, symbol, 1)
 
 
 async def block_trades(call: Call) -> list[Json]:
@@ -219,6 +269,8 @@ async def aggregate_trades(call: Call) -> Items:
     if found is None:
         question = FindAggregates(instrument.symbol, limit, from_id or 0, *call.times(), is_latest)
         found = (await call.reads.history.ask(question, Aggregates, timeout_s=TIMEOUT_S)).aggregates
+    if not found:
+        await _check_kept(call, instrument.symbol)
     return Items(found, lambda aggregate: market_shapes.aggregate_to_json(aggregate, instrument))
 
 

@@ -13,15 +13,17 @@ from typing import Final, NamedTuple
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import average_price
 from raftbook.market_data.candles import CANDLE_INTERVALS, HOUR_NS, MINUTE_NS, Candle, interval_in
-from raftbook.queries.markets import last_price_of, recent_trades
+from raftbook.queries.markets import has_dropped_trades, last_price_of, recent_trades
+from raftbook.queries.venue import instruments_of
 from raftbook.records.history.questions import FindWindows, Windows
+from raftbook.serving.desk.archived_trades import latest_trades
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.binance.common.calls import TIMEOUT_S, Call, Parameter
 from raftbook.serving.doors.binance.common.errors import MALFORMED, TOO_MANY_SYMBOLS, BinanceError
 from raftbook.serving.doors.binance.common.market_shapes import change_to_json, flat_candle, window_to_json
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
-from raftbook.serving.doors.binance.handlers.market import Write, best_prices, named_instruments, of_each
-from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.doors.binance.handlers.market import Write, best_prices, named_symbols
+from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import DAY_NS
 
@@ -128,6 +130,11 @@ def _ticker_writer(window_of: Callable[[Instrument], _Window], close_time: int, 
 async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
     """The average price of the minutes up to the present one, or the last price if nobody traded in them."""
     window_of = await _windows(reads, instruments, _MINUTE.end_of(now) - AVERAGE_MINUTES * MINUTE_NS)
+    archived = {
+        one.symbol: (await latest_trades(reads.history, one.symbol, 1, TIMEOUT_S))[0]
+        for one in instruments
+        if has_dropped_trades(reads.state, one.symbol)
+    }
 
     def write(instrument: Instrument) -> Json:
         candle, prices = window_of(instrument).candle, instrument.price_decimals
@@ -135,7 +142,7 @@ async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) ->
             price = average_price(candle.notional, candle.volume, prices)
         else:
             price = decimal_text(candle.close, prices)
-        latest = recent_trades(reads.state, instrument.symbol, limit=1)
+        latest = archived.get(instrument.symbol) or recent_trades(reads.state, instrument.symbol, limit=1)
         closed_at = latest[0].timestamp // MILLISECOND_NS if latest else 0
         return {"mins": AVERAGE_MINUTES, "price": price, "closeTime": closed_at}
 
@@ -145,27 +152,35 @@ async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) ->
 # --- Handlers ---------------------------------------------------------------------------------------------------------
 
 
-async def last_day(call: Call) -> Json | Items:
+async def last_day(call: Call) -> Json | Parts:
     return await _answer(call, LastDay(_is_full(call)))
 
 
-async def rolling(call: Call) -> Json | Items:
+async def rolling(call: Call) -> Json | Parts:
     _check_symbols(call)
     return await _answer(call, Rolling(call.values["windowSize"], _is_full(call)))
 
 
-async def trading_day(call: Call) -> Json | Items:
+async def trading_day(call: Call) -> Json | Parts:
     _check_symbols(call)
     return await _answer(call, _TradingDay(call.values["timeZone"], _is_full(call)))
 
 
-async def average(call: Call) -> Json | Items:
+async def average(call: Call) -> Json | Parts:
     return await _answer(call, averages)
 
 
-async def _answer(call: Call, source: Source) -> Json | Items:
-    instruments = named_instruments(call)
-    return of_each(call, instruments, await source(call.reads, instruments, call.reads.log_time_now))
+async def _answer(call: Call, source: Source) -> Json | Parts:
+    symbols, now = await named_symbols(call), call.reads.log_time_now
+    if call.values["symbol"] is not None:
+        return (await source(call.reads, [call.instrument()], now))(call.instrument())
+
+    async def prepare(part: Sequence[str]) -> Rows:
+        instruments = [instruments_of(call.reads.state)[symbol] for symbol in part]
+        write = await source(call.reads, instruments, now)
+        return lambda: [*map(write, instruments)]
+
+    return Parts(symbols, prepare)
 
 
 def _is_full(call: Call) -> bool:

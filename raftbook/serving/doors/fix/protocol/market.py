@@ -26,6 +26,7 @@ from raftbook.formats.fix.codec import (
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
 from raftbook.queries import State
+from raftbook.queries.listings import live_symbols
 from raftbook.queries.markets import level_count_of, levels_of, status_of
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
@@ -387,7 +388,7 @@ def security_lists(message: Message, state: State) -> Iterator[Outgoing]:
     request_id = message.name(tags.SECURITY_REQ_ID)
     list_type = message.choice(tags.SECURITY_LIST_REQUEST_TYPE, _LIST_TYPES)
     instruments = instruments_of(state)
-    named = [*instruments] if list_type == _ALL_SECURITIES else []
+    named = [*live_symbols(state)] if list_type == _ALL_SECURITIES else []
     if list_type == _BY_SYMBOL and (symbol := message.text(tags.SYMBOL)) in instruments:
         named.append(symbol)
     found = [instruments[symbol] for symbol in named if status_of(state, symbol) is not TradingStatus.ENDED]

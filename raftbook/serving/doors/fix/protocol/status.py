@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from raftbook.formats.fix import orders, tags
@@ -63,7 +63,7 @@ class MassStatus:
         self._conditions = Conditions([kept.account], symbol, orders.SIDES.get(side or ""))
         self._log, self._account, self._route = log, kept.account, route
         self._time_ns = 0
-        self._instruments: dict[str, Instrument] = {}
+        self._instruments: Mapping[str, Instrument] = {}
         self._reason: str | None = None
         if _is_for_other(message, kept):
             self._reason = orders.FORBIDDEN
@@ -76,7 +76,7 @@ class MassStatus:
     def read(self) -> Iterator[bytes]:
         """The current name and the bytes of each order. The work is left to the iterator."""
         state = self._log.state
-        self._time_ns, self._instruments = progress_of(state).time, dict(instruments_of(state))
+        self._time_ns, self._instruments = progress_of(state).time, instruments_of(state)
         live = () if self._reason else found_orders(state, self._conditions)
         return (b"%b\x01%b" % (current_name_of(state, order).encode(), encode_plain(order)) for order in live)
 

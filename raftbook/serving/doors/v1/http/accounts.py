@@ -8,21 +8,24 @@ from typing import Final, TypeVar
 from msgspec import Raw
 from starlette.requests import Request
 
+from raftbook.formats.json import Json, decimal_text, record_to_json
 from raftbook.formats.json import answers as documents
-from raftbook.formats.json import decimal_text, record_to_json
 from raftbook.formats.json.report_text import record_text
 from raftbook.queries import State
-from raftbook.queries.accounts import account_of, active_accounts, balances_of, fees_of
-from raftbook.queries.venue import assets_of, instruments_of
+from raftbook.queries.accounts import FeeRates, account_of, active_accounts, balances_of, fees_of
+from raftbook.queries.listings import chosen_symbols
+from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth, priced_symbols
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import accounts_with_money
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
-from raftbook.serving.doors.v1.http.answers import AccountValue
+from raftbook.serving.doors.v1.http.answers import AccountValue, FeeAccount
 from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
+from raftbook.serving.doors.v1.http.listings import FILTERS, filters_of, reader_of, size_of
 from raftbook.serving.doors.v1.reading.query import ACCOUNT, ASSET, Query, settle_read
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import FEE_DECIMALS
@@ -63,21 +66,27 @@ class AccountHandlers(Handlers):
 
         return Reading(SMALL_READING + 1, read)
 
-    @read_endpoint("/v1/accounts/{account}", documents.Account, tag=_TAG)
+    @read_endpoint("/v1/fee-accounts", list[FeeAccount], tag=_TAG)
+    async def list_fee_accounts(self, _: Request, query: Query) -> HttpAnswer:
+        """The accounts that get the fees of an instrument, even of one that has ended, sorted by name."""
+        log_index = await settle_read(self._desk, query)
+        return HttpAnswer(Items(sorted(fee_accounts_of(self._reads.state)), lambda one: {"account": one}), log_index)
+
+    @read_endpoint("/v1/accounts/{account}", documents.Account, query=FILTERS, tag=_TAG)
     async def get_account(self, request: Request, query: Query) -> HttpAnswer:
-        """Returns what an account may do, and which fees it pays. An account needs no registration to exist."""
+        """Returns what an account may do, and which fees it pays. An account needs no registration to exist.
+
+        `symbol` and `ended` choose the instruments in `fees`.
+        """
         account, caller = query["account"], caller_of(request.scope)
         caller.check_account(account)
-        log_index = await settle_read(self._desk, query)
-        state = self._reads.state
-        fees = [
-            {
-                "symbol": symbol,
-                "maker_fee": decimal_text(maker, FEE_DECIMALS),
-                "taker_fee": decimal_text(taker, FEE_DECIMALS),
-            }
-            for symbol, maker, taker in fees_of(state, account)
-        ]
+        reads, filters = self._reads, filters_of(query)
+        await settle_read(self._desk, query)
+        async with self._desk.reading(caller, size_of(reads.state, *filters)):
+            state, log_index = reads.state, reads.state.index
+            chosen = chosen_symbols(state, *filters)
+            read = reader_of(chosen, lambda symbol: fees_of(reads.state, account, symbol))
+        fees = Parts.of(chosen.names, lambda symbol: _fees_document(symbol, read(symbol)))
         document = {**record_to_json(account_of(state, account)), "fees": fees}
         warning = KnownAccounts(state, caller).warning(account)
         return HttpAnswer(document if warning is None else {**document, "warning": warning}, log_index)
@@ -159,6 +168,13 @@ async def of_all_accounts(
         if not waiting:
             return index, found
         await turn()
+
+
+def _fees_document(symbol: str, rates: FeeRates | None) -> Json | None:
+    if rates is None:
+        return None
+    maker, taker = (decimal_text(rate, FEE_DECIMALS) for rate in rates)
+    return {"symbol": symbol, "maker_fee": maker, "taker_fee": taker}
 
 
 def _texts(state: State, account: str, asset: str | None) -> list[Raw]:

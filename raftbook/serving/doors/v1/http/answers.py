@@ -428,6 +428,12 @@ class AccountValue(Struct, kw_only=True, forbid_unknown_fields=True):
     positions: dict[str, SignedDecimalText | None]
 
 
+class FeeAccount(Struct, kw_only=True, forbid_unknown_fields=True):
+    """An account that gets fees."""
+
+    account: str
+
+
 class Need(Struct, kw_only=True, forbid_unknown_fields=True):
     """Something that an instrument waits for an operator to do. `detail` says what to do.
 

@@ -26,9 +26,10 @@ from raftbook.serving.doors.v1.reading.body import has_no_fields
 from raftbook.serving.doors.v1.reading.proofs import key_in_headers
 from raftbook.serving.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name
 from raftbook.serving.server.formats.bodies import has_body
+from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
 from raftbook.serving.server.formats.media_types import CBOR, JSON, accepted_media_type
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER, malformed
-from raftbook.serving.server.formats.responses import response_of
+from raftbook.serving.server.formats.responses import response_of, streamed_response
 from raftbook.serving.server.formats.slices import pieces_of
 from raftbook.vocabulary.types import Role
 
@@ -37,7 +38,7 @@ MANY: Final = "commands"
 
 
 class HttpAnswer(NamedTuple):
-    """`document` has plain values, Raw JSON and Items. `log_index` is that of the state that was read."""
+    """`document` has plain values, Raw JSON, Items and Parts. `log_index` is that of the state that was read."""
 
     document: object
     log_index: int | None
@@ -168,7 +169,11 @@ async def _response(request: Request, answer: HttpAnswer, media_type: str) -> Re
     headers = {"Vary": "Accept", **answer.headers}
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
-    body = await desk_of(request.scope).encoded(caller_of(request.scope), answer.document, media_type)
+    desk, caller = desk_of(request.scope), caller_of(request.scope)
+    if has_parts(answer.document):
+        pieces = pieces_in_turns(answer.document, media_type, desk.slices)
+        return await streamed_response(pieces, media_type, headers, caller.check_current)
+    body = await desk.encoded(caller, answer.document, media_type)
     return response_of(body, answer.status, media_type, headers)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from starlette.requests import Request
@@ -12,15 +12,17 @@ from raftbook.formats.json import Json, book_to_json, decimal_text
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.market import candle_to_json, candles_to_json, level3_order_to_json
 from raftbook.formats.json.numbers import price_text
-from raftbook.market_data.candles import CANDLE_INTERVALS
-from raftbook.queries import State
+from raftbook.market_data.candles import CANDLE_INTERVALS, Candle
 from raftbook.queries.attention import needs_of, once_for_a_question
+from raftbook.queries.listings import chosen_symbols, current_symbols, live_symbols
 from raftbook.queries.markets import (
+    Ticker,
     book_size,
     depth_of,
+    has_dropped_trades,
     indication_of,
     kept_trades,
-    listings_of,
+    listing_of,
     recent_trades,
     shown_orders_of,
     status_of,
@@ -30,11 +32,13 @@ from raftbook.queries.venue import instruments_of, progress_of
 from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.questions import Candles, Days, Find, FindCandles, FindDays, Page
+from raftbook.serving.desk.archived_trades import latest_trades
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import Need, Tickers
 from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.http.history import COMPLETE_HEADER, HEADERS, listed_trade, trade_document
+from raftbook.serving.doors.v1.http.listings import FILTERS, filters_of, reader_of, size_of
 from raftbook.serving.doors.v1.reading.query import (
     SYMBOL,
     TRUE,
@@ -45,6 +49,7 @@ from raftbook.serving.doors.v1.reading.query import (
     settle_read,
     time_parameter,
 )
+from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.serving.server.formats.slices import Items
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import Instrument
@@ -57,6 +62,8 @@ MAX_BOOK_ORDERS: Final = 25_000
 DAYS_TIMEOUT_S: Final = 1.0
 """Tickers are answered without the figures of the day if the history takes longer."""
 
+_LATER_DAYS_TIMEOUT_S: Final = 2.5
+"""The same for each part of the ended markets. Clients take a node for dead after 3 s of silence."""
 _SLICE_LISTINGS: Final = 100
 _TAG: Final = "Market"
 _DEPTH: Final = integer_parameter(
@@ -118,20 +125,27 @@ class MarketHandlers(Handlers):
         log_index = await settle_read(self._desk, query)
         state = self._reads.state
         kept, is_all = kept_trades(state, symbol)
-        if first is not None and not is_all and trade_id_of(kept[0]) > first:
+        if first is not None and not is_all and (not kept or trade_id_of(kept[0]) > first):
             question = Find("trades", query["limit"], symbol=symbol, from_trade_id=first)
             page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
             older = Items(page.answers, lambda answer: trade_document(answer.item, self._reads, caller))
             return HttpAnswer(older, log_index, headers={COMPLETE_HEADER: str(page.complete_from)})
-        trades = recent_trades(state, symbol, first, query["limit"])
-        return HttpAnswer(Items(trades, lambda trade: listed_trade(trade, self._reads, caller)), log_index)
+        trades, headers = recent_trades(state, symbol, first, query["limit"]), {}
+        if has_dropped_trades(state, symbol):
+            trades, complete_from = await latest_trades(self._reads.history, symbol, query["limit"], query["wait_s"])
+            headers[COMPLETE_HEADER] = str(complete_from)
+        rows = Items(trades, lambda trade: listed_trade(trade, self._reads, caller))
+        return HttpAnswer(rows, log_index, headers=headers)
 
-    @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL,), tag=_TAG)
-    async def list_instruments(self, _: Request, query: Query) -> HttpAnswer:
+    @read_endpoint("/v1/instruments", list[documents.Instrument], query=(_ALL, *FILTERS), tag=_TAG)
+    async def list_instruments(self, request: Request, query: Query) -> HttpAnswer:
         """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
-        log_index = await settle_read(self._desk, query)
-        listed = listings_of(self._reads.state, self._reads.log_time_now, wants_all=query["all"] in TRUE)
-        return HttpAnswer(Items(listed, lambda write: write()), log_index)
+        reads, filters = self._reads, filters_of(query, default=None if query["all"] in TRUE else 0)
+        await settle_read(self._desk, query)
+        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
+            chosen, now = chosen_symbols(reads.state, *filters), reads.log_time_now
+            read = reader_of(chosen, lambda symbol: listing_of(reads.state, symbol, now))
+            return HttpAnswer(Parts.of(chosen.names, lambda symbol: read(symbol)()), reads.state.index)
 
     @read_endpoint("/v1/attention", list[Need], tag=_TAG)
     async def list_needs(self, _: Request, query: Query) -> Reading:
@@ -161,32 +175,46 @@ class MarketHandlers(Handlers):
             candles_to_json(symbol, interval, log_index, found.candles, instrument, found.known_from), log_index
         )
 
-    @read_endpoint("/v1/tickers", Tickers, tag=_TAG)
-    async def tickers(self, _: Request, query: Query) -> HttpAnswer:
+    @read_endpoint("/v1/tickers", Tickers, query=FILTERS, tag=_TAG)
+    async def tickers(self, request: Request, query: Query) -> HttpAnswer:
         """A summary of all markets, in the order in which instruments were added.
 
         The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
         """
+        reads, (named, ended) = self._reads, filters_of(query)
         await settle_read(self._desk, query)
-        days = await self._days()
-        state = self._reads.state
-        progress = progress_of(state)
+        days = await self._days(chosen_symbols(reads.state, named, 0).current, DAYS_TIMEOUT_S)
+        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, named, ended)):
+            state = reads.state
+            chosen, progress = chosen_symbols(state, named, ended), progress_of(state)
+            read = reader_of(chosen, lambda symbol: ticker_of(reads.state, symbol))
+        known, is_behind = days or {}, days is None
+
+        async def prepare(part: Sequence[str]) -> Rows:
+            nonlocal is_behind
+            found = {symbol: known[symbol] for symbol in part if symbol in known}
+            if len(found) < len(part) and not is_behind:
+                more = await self._days([symbol for symbol in part if symbol not in known], _LATER_DAYS_TIMEOUT_S)
+                found, is_behind = found | (more or {}), more is None
+            return lambda: [_ticker(instruments_of(reads.state)[one], read(one), found.get(one, ())) for one in part]
+
         document: Json = {
             "log_index": state.index,
             "timestamp": progress.time,
             "submissions_executed": progress.submissions,
             "orders_accepted": progress.last_order_id,
             "trades_executed": progress.last_trade_id,
-            "tickers": [_ticker(state, instrument, days) for instrument in instruments_of(state).values()],
+            "tickers": Parts(chosen.names, prepare),
         }
         return HttpAnswer(document, state.index)
 
-    async def _days(self) -> Days:
-        question = FindDays(tuple(instruments_of(self._reads.state)), progress_of(self._reads.state).time)
+    async def _days(self, symbols: Sequence[str], timeout_s: float) -> dict[str, Sequence[Candle | None]] | None:
+        """None if the history is behind."""
+        question = FindDays(tuple(symbols), progress_of(self._reads.state).time)
         try:
-            return await self._reads.history.ask(question, Days, timeout_s=DAYS_TIMEOUT_S)
+            return {**(await self._reads.history.ask(question, Days, timeout_s=timeout_s)).days}
         except NotReadyError:
-            return Days({})
+            return None
 
 
 def read_book(state: Callable[[], StateMachine | Feed], query: Query) -> Copy:
@@ -207,9 +235,9 @@ def _book(state: StateMachine | Feed, symbol: str, level: int, depth: int) -> Js
     return document
 
 
-def _ticker(state: State, instrument: Instrument, days: Days) -> Json:
+def _ticker(instrument: Instrument, ticker: Ticker, days: Sequence[Candle | None]) -> Json:
     symbol, prices, quantities = instrument.symbol, instrument.price_decimals, instrument.quantity_decimals
-    status, sequence, bid, ask, last_price, bid_levels, ask_levels, resting_orders = ticker_of(state, symbol)
+    status, sequence, bid, ask, last_price, bid_levels, ask_levels, resting_orders = ticker
     json: Json = {"symbol": symbol, "status": status.label, "sequence": sequence}
     for name, level in (("best_bid", bid), ("best_ask", ask)):
         if level is not None:
@@ -217,7 +245,7 @@ def _ticker(state: State, instrument: Instrument, days: Days) -> Json:
     if last_price is not None:
         json["last_price"] = price_text(last_price, instrument)
     json |= {"bid_levels": bid_levels, "ask_levels": ask_levels, "resting_orders": resting_orders}
-    for name, candle in zip(("day", "last_24_hours"), days.days.get(symbol, ()), strict=False):
+    for name, candle in zip(("day", "last_24_hours"), days, strict=False):
         if candle is not None:
             json[name] = {
                 **candle_to_json(candle, instrument),
@@ -231,11 +259,11 @@ def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Readin
 
     async def read() -> HttpAnswer:
         state, now, needs = desk.reads.state, desk.reads.log_time_now, [*first]
-        listed, log_index = listings_of(state, now, wants_all=False), state.index
+        listed, log_index = [listing_of(state, symbol, now) for symbol in current_symbols(state)], state.index
         for count, write in enumerate(listed, 1):
             needs += needs_of(write(), now)
             if count % _SLICE_LISTINGS == 0:
                 await desk.slices.turn()
         return HttpAnswer(Items(once_for_a_question(needs), lambda need: need), log_index)
 
-    return Reading(len(instruments_of(desk.reads.state)), read)
+    return Reading(len(live_symbols(desk.reads.state)), read)

@@ -28,6 +28,7 @@ _MARKET_PATHS: Final = (
     "/v1/balances",
     "/v1/book/",
     "/v1/candles",
+    "/v1/fee-accounts",
     "/v1/fills",
     "/v1/history/rows",
     "/v1/instruments",

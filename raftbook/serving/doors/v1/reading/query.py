@@ -8,10 +8,11 @@ from typing import Any, Final, NamedTuple, cast
 
 from starlette.requests import Request
 
-from raftbook.basics.near_names import check_known, check_symbol, nearest
+from raftbook.basics.near_names import check_known, nearest
 from raftbook.formats.json.fields import MAX_VALID_FOR_S, expected_of
 from raftbook.formats.json.typed.iso_times import LEAST_TIME, parse_bound
-from raftbook.queries.venue import assets_of, instruments_of
+from raftbook.queries.listings import check_listed
+from raftbook.queries.venue import assets_of
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S
 from raftbook.serving.server.formats.problems import malformed
@@ -261,7 +262,7 @@ async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> 
     await desk.catch_up(max(at_least or 0, least_index), is_linearizable=is_linearizable, wait_s=wait_s)
     state = desk.reads.state
     if (symbol := query.values.get("symbol")) is not None:
-        check_symbol(symbol, instruments_of(state))
+        check_listed(state, symbol)
     if (asset := query.values.get("asset")) is not None:
         check_known("asset", asset, assets_of(state), "unknown_asset")
     return state.index

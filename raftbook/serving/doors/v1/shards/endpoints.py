@@ -122,7 +122,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
-            (self._list, (), (HoldingHandlers.money, market.list_needs)),
+            (self._list, (), (HoldingHandlers.money, market.list_needs, AccountHandlers.list_fee_accounts)),
             (self._value, (_SHARD._replace(required=True),), (AccountHandlers.get_value,)),
             (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
             (self._page, (), (HoldingHandlers.list_usage,)),
@@ -300,13 +300,15 @@ class ShardHandlers(ForwardingHandlers):
     async def _of_all(
         self, request: Request, query: Query, **changes: str | None
     ) -> tuple[dict[str, Any], dict[str, str]]:
-        """The documents of all shards, and the headers of an answer that is made of them.
+        """The documents of all shards, or of that of the `symbol`, and the headers of an answer that is made of them.
 
         Raises a ProblemError if one does not answer, since a part would look complete.
         """
-        _check_of_all(query)
-        answers = await asyncio.gather(*(self._read(shard, request, query, **changes) for shard in self._map.names))
-        found = {shard: answer.document for shard, answer in zip(self._map.names, answers, strict=True)}
+        shards = [self._map.shard_of(query["symbol"])] if "symbol" in query else self._map.names
+        if "symbol" not in query:
+            _check_of_all(query)
+        answers = await asyncio.gather(*(self._read(shard, request, query, **changes) for shard in shards))
+        found = {shard: answer.document for shard, answer in zip(shards, answers, strict=True)}
         return found, _staleness(answers)
 
     # ---------------------------------------------------------------- the gateway itself

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
 from raftbook.errors import InvalidCommandError, RaftbookError
@@ -45,6 +45,10 @@ class BinaryOrderEntry:
         self._outlet = outlet
         self._answers = AnswerWriter()
         self._told_symbols: set[str] = set()
+        self._listed_count = 0
+        """How many instruments there were when the live ones were last told."""
+        self._told_index = 0
+        """The instruments that this entry touched are told."""
 
     def take(self, message: bytes, visit: Visit) -> bool:
         """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
@@ -76,16 +80,17 @@ class BinaryOrderEntry:
             else:
                 others.append(request)
         writer = visit.writer()
+        listed_count = len(writer.instruments)
         warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
         for request in own:
             try:
-                self._answer(request, writer, warnings.get(request) if warnings else None)
+                self._answer(request, writer, listed_count, warnings.get(request) if warnings else None)
             except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
                 self._refuse(request.label, unexpected(error))
         self._flush()
         return others
 
-    def _answer(self, request: Request, writer: ReportWriter, warning: str | None) -> None:
+    def _answer(self, request: Request, writer: ReportWriter, listed_count: int, warning: str | None) -> None:
         request_id, report = request.label, request.report
         assert isinstance(request_id, int)
         if not isinstance(report, Report):
@@ -94,15 +99,32 @@ class BinaryOrderEntry:
         elif report.execution is None:
             self._answers.other(PENDING, request_id, report.origin, report.sequence)
         else:
-            if len(writer.instruments) != len(self._told_symbols):
-                self._tell(writer.instruments)
+            if listed_count != self._listed_count:
+                self._listed_count = listed_count
+                self._tell(writer.live_symbols, writer.instruments)
+            if len(self._told_symbols) < listed_count:
+                self._tell(self._symbols_in(report.execution), writer.instruments)
             omitted = None if report.whole is None else omitted_to_json(report.whole)
             self._answers.report(request_id, writer.shown(report.execution), warning, omitted)
 
-    def _tell(self, instruments: Mapping[str, Instrument]) -> None:
+    def _symbols_in(self, execution: Execution) -> list[str]:
+        """The instruments that a report may need. The answer to a repeated command touches no book."""
+        result = execution.result
+        symbols: list[str] = []
+        if result is not None and result.log_index != self._told_index:
+            self._told_index = result.log_index
+            symbols += [touched.symbol for touched in result.touched]
+        if result is None or execution.is_about_list or (execution.order_at == NONE and not execution.accepted):
+            named: list[object] = [execution.order, *(execution.orders or ()), *execution.events]
+            symbols += [getattr(one, "symbol", None) or "" for one in named]
+        elif execution.order_at != NONE:
+            symbols.append(execution.order_symbol())
+        return symbols
+
+    def _tell(self, symbols: Iterable[str], instruments: Mapping[str, Instrument]) -> None:
         """Events have prices and quantities in the units of their instrument, from its floor. These never change."""
-        for symbol, one in instruments.items():
-            if symbol not in self._told_symbols:
+        for symbol in symbols:
+            if symbol not in self._told_symbols and (one := instruments.get(symbol)) is not None:
                 self._told_symbols.add(symbol)
                 units = (one.price_decimals, one.quantity_decimals, one.tick_size, one.lot_size)
                 self._answers.other(INSTRUMENT, symbol, *units, *([one.floor] if one.is_contract else []))

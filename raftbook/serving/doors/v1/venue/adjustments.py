@@ -10,13 +10,15 @@ from raftbook.formats.json import Json, command_from_fields, record_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.queries import State
-from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, questions_of, size_of_dry_run
-from raftbook.queries.markets import last_price_of, result_of, status_of, top_of_book
+from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, size_of_dry_run
+from raftbook.queries.listings import answer_symbols, chosen_questions
+from raftbook.queries.markets import Ticker, result_of, ticker_of
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
 from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.http.history import CURSOR_HEADER, SORT
+from raftbook.serving.doors.v1.http.listings import ENDED, filters_of, reader_of, size_of
 from raftbook.serving.doors.v1.reading.query import (
     ASSET,
     PATH_PARAMETERS,
@@ -29,6 +31,7 @@ from raftbook.serving.doors.v1.reading.query import (
     integer_parameter,
     settle_read,
 )
+from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.commands import (
     COMMANDS,
@@ -44,6 +47,8 @@ _TAG: Final = "Corrections"
 _CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
 _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
 
+_QUESTIONS_AT_ONCE: Final = 8
+"""Each may have many answers."""
 _TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, PayDividend, SettleQuestion)
 _OP: Final = choice_parameter("op", "The command.", [op for op, kind in COMMANDS.items() if kind in _TRIED])
 _QUESTION: Final = PATH_PARAMETERS["question"]._replace(required=False)
@@ -117,17 +122,16 @@ class AdjustmentHandlers(Handlers):
 
         return Copy(size_of_dry_run(self._reads.state, command), lambda: self._reads.state.index, make)
 
-    @read_endpoint("/v1/questions", list[answers.Question], query=(_QUESTION,), tag="Market")
-    async def list_questions(self, _: Request, query: Query) -> Copy:
+    @read_endpoint("/v1/questions", list[answers.Question], query=(_QUESTION, ENDED), tag="Market")
+    async def list_questions(self, request: Request, query: Query) -> HttpAnswer:
         """The questions, oldest first, with the prices and the results of their answers."""
+        reads, filters = self._reads, filters_of(query, "question")
         await settle_read(self._desk, query)
-
-        def make() -> Items:
-            state = self._reads.state
-            wanted = [one for one in questions_of(state).items() if query["question"] in (None, one[0])]
-            return Items([_question(state, *one) for one in wanted], lambda row: row)
-
-        return Copy(len(instruments_of(self._reads.state)), lambda: self._reads.state.index, make)
+        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
+            chosen = chosen_questions(reads.state, *filters)
+            read = reader_of(chosen, lambda question: _answers(reads.state, question))
+        rows = Parts.of(chosen.names, lambda question: _question(reads.state, question, read(question)))
+        return HttpAnswer(rows._replace(at_once=_QUESTIONS_AT_ONCE), reads.state.index)
 
 
 def _outcome_document(state: State, found: Outcome, limit: int) -> Json:
@@ -158,9 +162,14 @@ def _trade_document(command: CorrectTrade) -> Json:
     return {"symbol": command.symbol, "price": price, "quantity": quantity, "buyer": buyer, "seller": seller}
 
 
-def _question(state: State, question: str, symbols: list[str]) -> Json:
-    first = instruments_of(state)[symbols[0]]
-    results = {symbol[len(question) + 1 :]: result_of(state, symbol) for symbol in symbols}
+def _answers(state: State, question: str) -> list[tuple[str, Ticker, int | None]]:
+    """The symbol, the ticker and the result of each."""
+    return [(symbol, ticker_of(state, symbol), result_of(state, symbol)) for symbol in answer_symbols(state, question)]
+
+
+def _question(state: State, question: str, found: list[tuple[str, Ticker, int | None]]) -> Json:
+    first = instruments_of(state)[found[0][0]]
+    results = {symbol[len(question) + 1 :]: result for symbol, _, result in found}
     document: Json = {"question": question, "title": first.title, "quote_asset": first.quote_asset}
     winner = next((answer for answer, price in results.items() if price == WINNING_PRICE), None)
     if winner is None:
@@ -168,9 +177,9 @@ def _question(state: State, question: str, symbols: list[str]) -> Json:
     else:
         document |= {"status": "settled", "winner": winner}
     rows = []
-    for symbol, (answer, result) in zip(symbols, results.items(), strict=True):
-        bid, ask = (None if level is None else level[0] for level in top_of_book(state, symbol))
-        prices = {"bid": bid, "ask": ask, "last_price": last_price_of(state, symbol), "settlement_price": result}
+    for (symbol, ticker, result), answer in zip(found, results, strict=True):
+        bid, ask = (None if level is None else level[0] for level in (ticker.best_bid, ticker.best_ask))
+        prices = {"bid": bid, "ask": ask, "last_price": ticker.last_price, "settlement_price": result}
         texts = {name: price_text(price, first) for name, price in prices.items() if price is not None}
-        rows.append({"answer": answer, "symbol": symbol, "status": status_of(state, symbol).label, **texts})
+        rows.append({"answer": answer, "symbol": symbol, "status": ticker.status.label, **texts})
     return {**document, "answers": rows}

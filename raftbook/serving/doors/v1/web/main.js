@@ -123,7 +123,7 @@ async function loadInstruments() {
   const asked = decodeURIComponent(location.hash.slice(1));
   if (instrument === null && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
     // A link may lead to a market that has ended.
-    document.push(...(await api.get("/v1/instruments?all=true")).document.filter(({ symbol }) => symbol === asked));
+    document.push(...(await api.instrumentsNamed(asked)));
   }
   for (const each of document) {
     if (!instruments.has(each.symbol)) instruments.set(each.symbol, new Instrument(each));
@@ -150,7 +150,7 @@ async function loadAssets() {
   const asked = account;
   const [{ document: listed }, { document: own }] = await Promise.all([
     api.get("/v1/assets"),
-    api.get(`/v1/accounts/${encodeURIComponent(asked)}`).catch(withoutFees),
+    api.getSome(`/v1/accounts/${encodeURIComponent(asked)}`, { ended: 0 }).catch(withoutFees),
   ]);
   for (const { asset, decimals } of listed) assets.set(asset, decimals);
   byId("tab-balances").hidden = false;
@@ -223,8 +223,8 @@ function showInstrument(chosen) {
  */
 async function showSymbol(symbol) {
   if (!instruments.has(symbol)) {
-    const { document } = await api.get("/v1/instruments?all=true");
-    instruments.set(symbol, new Instrument(known(document.find((each) => each.symbol === symbol))));
+    const [found] = await api.instrumentsNamed(symbol);
+    instruments.set(symbol, new Instrument(known(found)));
   }
   showInstrument(known(instruments.get(symbol)));
 }

@@ -54,6 +54,7 @@ NEEDED = {
     "GET /v1/attention": Role.READ,
     "GET /v1/needs": Role.READ,
     "GET /v1/assets": Role.READ,
+    "GET /v1/fee-accounts": Role.READ,
     "GET /v1/balances": Role.READ,
     "GET /v1/book/{symbol}": Role.READ,
     "GET /v1/candles": Role.READ,

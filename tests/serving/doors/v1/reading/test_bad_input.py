@@ -366,7 +366,7 @@ async def test_a_field_that_the_endpoint_does_not_take_is_named(http, service, m
         ("GET", "/v1/trades/ACME?limit=0", "limit"),
         ("GET", "/v1/trades/ACME?from_trade_id=last", "from_trade_id"),
         ("GET", "/v1/trades/%C3%84", "symbol"),
-        ("GET", "/v1/instruments?symbol=ACME", "symbol"),
+        ("GET", "/v1/assets?symbol=ACME", "symbol"),
         ("GET", "/v1/cluster?all=1", "all"),
         ("GET", "/v1/node?digest_at=head", "digest_at"),
         ("GET", "/v1/node?state_digest=maybe", "state_digest"),

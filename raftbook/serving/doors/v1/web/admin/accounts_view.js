@@ -111,7 +111,7 @@ function oneAccount(venue, account) {
   async function refresh() {
     const name = encodeURIComponent(account);
     const [{ status, warning }, money, held, open, allKeys] = await Promise.all([
-      venue.read(`/v1/accounts/${name}`),
+      venue.readSome(`/v1/accounts/${name}`, { ended: 0 }),
       venue.read(`/v1/balances?account=${name}`),
       venue.read(`/v1/positions?account=${name}`),
       venue.read(`/v1/orders?account=${name}`),

@@ -37,7 +37,7 @@ export async function addQuestion(venue) {
  * @param {Venue} venue @param {string} question @param {"settle_question" | "correct_question"} op
  */
 export async function chooseWinner(venue, question, op) {
-  const { answers } = known((await venue.read("/v1/questions")).find((each) => each.question === question));
+  const { answers } = known((await venue.read(`/v1/questions?question=${question}`)).find((each) => each.question === question));
   const isFirst = op === "settle_question";
   const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
   const options = { "": "Choose …", ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };

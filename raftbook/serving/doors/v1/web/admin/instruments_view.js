@@ -2,7 +2,7 @@
 
 import { addQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
-import { button, counted, listingPill, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
+import { button, counted, listingPill, ENDED_SHOWN, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
 import { editSchedule } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";
@@ -100,7 +100,9 @@ export function instrumentsView(venue) {
   }
 
   async function refresh() {
-    const [listed, { tickers }] = await Promise.all([venue.read(`/v1/instruments?all=${withEnded.checked}`), venue.read("/v1/tickers")]);
+    const [ended, symbol] = withEnded.checked ? [ENDED_SHOWN, search.text()] : [0, ""];
+    const [listed, { tickers }] = await Promise.all([venue.listings(ended, symbol), venue.readSome("/v1/tickers", { ended })]);
+    if (listed.some((each) => each.symbol === symbol)) tickers.push(...(await venue.readSome("/v1/tickers", { symbol })).tickers);
     const bySymbol = new Map(tickers.map((ticker) => [ticker.symbol, ticker]));
     listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
     await loadIndications();
@@ -117,7 +119,7 @@ export function instrumentsView(venue) {
   }
 
   const tools = [
-    element("label", { class: "check" }, withEnded, "Show all ended"),
+    element("label", { class: "check" }, withEnded, "Show ended"),
     search.node,
     button("Halt all", () => haltAll(venue)),
     button("Add question", () => addQuestion(venue)),

@@ -161,6 +161,7 @@ export function chooser(view, empty) {
   const table = new Table({ columns: [{ title: "Instrument", cell: link }, { title: "Status", cell: listingPill }], key: ({ symbol }) => symbol, empty });
   const search = searchField(() => table.show(search.filter(all)));
   return {
+    searched: search.text,
     /** @param {V1.Instrument[]} listings @param {string | null} symbol */
     show(listings, symbol) {
       [all, chosen] = [listings, symbol];
@@ -185,10 +186,13 @@ export function searchField(changed) {
    * @param {Listing[]} listings
    */
   const filter = (listings) => listings.filter(({ symbol, title = "" }) => `${symbol} ${title}`.toLowerCase().includes(node.value.trim().toLowerCase()));
-  return { node, filter };
+  return { node, filter, text: () => node.value.trim() };
 }
 
 /** @param {V1.Instrument} listing */
 export function listingPill(listing) {
   return statusPill(listing.settlement_price === undefined ? listing.status : "settled");
 }
+
+/** A view lists this many ended instruments. Its search finds an older one by its whole symbol. */
+export const ENDED_SHOWN = 100;

@@ -15,7 +15,7 @@ const PHASE = /^(\d\d?:\d\d(?::\d\d)?)\s+(trading|closed|auction)(?:\s+every\s+(
  * @param {Venue} venue @param {{symbol: string}} listing
  */
 export async function editSchedule(venue, { symbol }) {
-  const listings = new Map((await venue.read("/v1/instruments?all=true")).map((listing) => [listing.symbol, listing]));
+  const listings = new Map((await venue.listings(0, symbol)).map((listing) => [listing.symbol, listing]));
   const schedule = known(listings.get(symbol)).schedule ?? {};
   /** @param {string} each */
   const endOf = (each) => toMilliseconds(listings.get(each)?.schedule?.end_time);
@@ -36,7 +36,7 @@ export async function editSchedule(venue, { symbol }) {
     commands: (/** @type {Typed} */ { phases, days, holidays, end: typedEnd, others, ...rest }) => {
       if (days.length === 0) throw new WrongInput("Choose at least one day.");
       const symbols = new Set([symbol, ...(words(others) ?? [])]);
-      for (const each of symbols) if (!listings.has(each)) throw new WrongInput(`There is no instrument ${each}.`);
+      for (const each of symbols) if (!listings.has(each)) throw new WrongInput(`There is no instrument ${each}, or it has ended.`);
       const terms = { ...rest, phases: phases?.split(/\s*\n\s*/).map(readPhase), days: days.length === 7 ? undefined : days, holidays: words(holidays) };
       const ownEnd = typedEnd === undefined ? undefined : Date.parse(`${typedEnd}Z`);
       if (Number.isNaN(ownEnd)) throw new WrongInput("The year of the end must have four digits.");

@@ -3,7 +3,7 @@
 import { chooseWinner, correctResult } from "./adjustments.js";
 import { ask, plainNumber, WrongInput } from "./forms.js";
 import { crossingOf, halt } from "./instrument_actions.js";
-import { button, chooser, counted, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
+import { button, chooser, counted, ENDED_SHOWN, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
 import { known } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
@@ -86,7 +86,7 @@ export function settleView(venue, subject) {
   }
 
   async function refresh() {
-    const listings = (await venue.read("/v1/instruments?all=true")).filter((each) => each.floor_price !== undefined).sort((one, other) => rankOf(one) - rankOf(other));
+    const listings = (await venue.listings(ENDED_SHOWN, symbol, contracts.searched())).filter((each) => each.floor_price !== undefined).sort((one, other) => rankOf(one) - rankOf(other));
     symbol ??= listings[0]?.symbol ?? null;
     listing = listings.find((each) => each.symbol === symbol) ?? null;
     contracts.show(listings, symbol);
@@ -94,11 +94,12 @@ export function settleView(venue, subject) {
       for (const each of details) each.hidden = true;
       return;
     }
+    const asked = listing.question === undefined ? [] : await venue.read(`/v1/questions?question=${listing.question}`);
     const { settlement_price: settledAt, position_count: count = 0, status } = listing;
     for (const each of details) each.hidden = each === result && settledAt !== undefined;
     // An answer can only be ruled out alone, and only while another is left.
     const { question } = listing;
-    const left = listings.filter((each) => each.question === question && each.settlement_price === undefined);
+    const left = asked.flatMap((each) => each.answers).filter((each) => each.settlement_price === undefined);
     for (const each of answers) each.hidden = !new Instrument(listing).isQuestion;
     for (const each of [middle, price]) each.hidden = question !== undefined;
     if (question !== undefined) {

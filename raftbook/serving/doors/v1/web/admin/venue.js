@@ -42,6 +42,27 @@ export class Venue {
   }
 
   /**
+   * As `read`, with a filter. See `getSome` in connection/api.js.
+   * @template {string} Path
+   * @param {Path} path @param {{symbol: string} | {ended: number}} filter
+   */
+  async readSome(path, filter) {
+    return (await this.api.getSome(path, filter)).document;
+  }
+
+  /**
+   * The current instruments, the last `ended` others, and those with these symbols, however old they are.
+   * @param {number} ended @param {(string | null)[]} symbols
+   */
+  async listings(ended, ...symbols) {
+    const listings = await this.readSome("/v1/instruments", { ended });
+    for (const symbol of symbols) {
+      if (symbol && !listings.some((each) => each.symbol === symbol)) listings.unshift(...(await this.api.instrumentsNamed(symbol)));
+    }
+    return listings;
+  }
+
+  /**
    * Sends each command once. Returns their reports. The `status` of each is `accepted`, `rejected` or `unknown`.
    * @param {Command[]} commands
    */

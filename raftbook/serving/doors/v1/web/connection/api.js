@@ -54,7 +54,35 @@ export class Api {
   }
 
   /**
-   * The same from one node and no other.
+   * As `get`, for a list with the filter `symbol` or `ended`. A node that is too old for filters answers with the whole list.
+   * @template {string} Path
+   * @param {Path} path @param {{symbol: string} | {ended: number}} filter @returns {Promise<Answer<Path>>}
+   */
+  async getSome(path, filter) {
+    const query = "symbol" in filter ? `symbol=${encodeURIComponent(filter.symbol)}` : `ended=${filter.ended}`;
+    try {
+      return await this.get(/** @type {Path} */ (`${path}?${query}`));
+    } catch (error) {
+      if (!(error instanceof Refused && error.message.includes("not known here"))) throw error;
+      return this.get(/** @type {Path} */ (path === "/v1/instruments" && query !== "ended=0" ? `${path}?all=true` : path));
+    }
+  }
+
+  /**
+   * The instrument with this symbol, even if it has ended. The list is empty if there is none.
+   * @param {string} symbol
+   */
+  async instrumentsNamed(symbol) {
+    try {
+      return (await this.getSome("/v1/instruments", { symbol })).document.filter((each) => each.symbol === symbol);
+    } catch (error) {
+      if (error instanceof Refused && [400, 404].includes(error.status)) return [];
+      throw error;
+    }
+  }
+
+  /**
+   * As `get`, from one node and no other.
    * @template {string} Target
    * @param {ClusterNode} node @param {Target} target @returns {Promise<Answer<Target>>}
    */

@@ -10,6 +10,7 @@ import { STATUS_WORDS } from "../basics/reasons.js";
 const INTERVAL_MS = 2_000;
 /** With fewer markets a search is of no use. */
 const SEARCH_FROM = 9;
+const ENDED_AT_ONCE = 10;
 const VOLUME_ROOM = 7;
 const DAY_NS = 86_400e9;
 
@@ -21,6 +22,8 @@ export class MarketList {
   #chosen = null;
   /** @type {Map<string, Row>} */
   #rows = new Map();
+  /** The tickers of markets that have ended. Each is asked for once. @type {Map<string, V1.Ticker>} */
+  #final = new Map();
   /** @type {number | undefined} */
   #timer;
   #button = byId("instrument");
@@ -72,10 +75,16 @@ export class MarketList {
 
   async #load() {
     // Without an answer the last prices stay; the top bar tells about the connection.
-    const answer = await this.#api.get("/v1/tickers").catch(() => null);
+    const answer = await this.#api.getSome("/v1/tickers", { ended: 0 }).catch(() => null);
     if (answer === null) return;
     const { tickers, timestamp } = answer.document;
-    for (const ticker of tickers) {
+    const listed = new Set(tickers.map(({ symbol }) => symbol));
+    const ended = [...this.#instruments.keys()].filter((symbol) => !listed.has(symbol) && !this.#final.has(symbol));
+    for (const symbol of ended.slice(-ENDED_AT_ONCE)) {
+      const own = (await this.#api.getSome("/v1/tickers", { symbol }).catch(() => null))?.document.tickers.find((each) => each.symbol === symbol);
+      if (own?.status === "ended") this.#final.set(symbol, own);
+    }
+    for (const ticker of [...this.#final.values(), ...tickers]) {
       const instrument = this.#instruments.get(ticker.symbol);
       if (instrument !== undefined) this.#fill(this.#rows.get(ticker.symbol) ?? this.#addRow(ticker.symbol), ticker, instrument, timestamp);
     }

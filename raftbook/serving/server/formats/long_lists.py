@@ -1,0 +1,106 @@
+"""Lists that grow with the age of a venue. Their rows are made while they are sent, as fast as the client reads."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from typing import Final, NamedTuple
+
+from raftbook.serving.server.formats.media_types import CBOR
+from raftbook.serving.server.formats.slices import MAP, Slices, pieces_of
+from raftbook.vocabulary.cbor import ARRAY, head
+
+PART_ROWS: Final = 100
+"""How many rows are made in one turn of the loop. It takes up to 10 ms."""
+HELD_BYTES: Final = 1 << 20
+"""An answer up to this size is made whole before it is sent, so it states its length."""
+
+_OPEN_ARRAY: Final = b"\x9f"
+_BREAK: Final = b"\xff"
+
+Rows = Callable[[], list[object]]
+
+
+class Parts(NamedTuple):
+    """An array that is a whole document, or one of its members.
+
+    `prepare` gets `at_once` of the `names` at a time, and may ask the history. It returns what makes their rows.
+    """
+
+    names: Sequence[str]
+    prepare: Callable[[Sequence[str]], Awaitable[Rows]]
+    at_once: int = PART_ROWS
+
+    @staticmethod
+    def of(names: Sequence[str], write: Callable[[str], object]) -> Parts:
+        """`write` makes the row of a name, or returns None to leave it out."""
+
+        async def prepare(part: Sequence[str]) -> Rows:
+            return lambda: [row for row in map(write, part) if row is not None]
+
+        return Parts(names, prepare)
+
+    def converted(self, convert: Callable[[object], object]) -> Parts:
+        async def prepare(part: Sequence[str]) -> Rows:
+            rows = await self.prepare(part)
+            return lambda: [*map(convert, rows())]
+
+        return self._replace(prepare=prepare)
+
+
+def has_parts(document: object) -> bool:
+    return type(document) is Parts or (type(document) is dict and Parts in map(type, document.values()))
+
+
+async def pieces_in_turns(document: object, media_type: str, slices: Slices) -> AsyncGenerator[bytes]:
+    """The encoded document, which may have Parts."""
+    is_cbor = media_type == CBOR
+    if type(document) is Parts:
+        async for piece in (_cbor_array if is_cbor else _json_array)(_rows(document, media_type, slices)):
+            yield piece
+    elif type(document) is dict and has_parts(document):
+        yield head(MAP, len(document)) if is_cbor else b"{"
+        for place, (name, member) in enumerate(document.items()):
+            key = b"".join(pieces_of(name, media_type))
+            yield key if is_cbor else b"%b%b:" % (b"," if place else b"", key)
+            async for piece in pieces_in_turns(member, media_type, slices):
+                yield piece
+        if not is_cbor:
+            yield b"}"
+    else:
+        yield b"".join(pieces_of(document, media_type))
+
+
+async def _rows(parts: Parts, media_type: str, slices: Slices) -> AsyncIterator[tuple[int, bytes]]:
+    """For each part that has rows, their number and their encoded array."""
+    for first in range(0, len(parts.names), parts.at_once):
+        make = await parts.prepare(parts.names[first : first + parts.at_once])
+        if first or not slices.may_read_now(len(parts.names)):
+            await slices.turn()
+        if rows := make():
+            yield len(rows), b"".join(pieces_of(rows, media_type))
+
+
+async def _json_array(arrays: AsyncIterator[tuple[int, bytes]]) -> AsyncIterator[bytes]:
+    yield b"["
+    separator = b""
+    async for _, array in arrays:
+        yield separator + array[1:-1]
+        separator = b","
+    yield b"]"
+
+
+async def _cbor_array(arrays: AsyncIterator[tuple[int, bytes]]) -> AsyncIterator[bytes]:
+    """The number of rows is known only at the end. So an array of more than HELD_BYTES has an indefinite length."""
+    held, held_count = bytearray(), 0
+    async for count, array in arrays:
+        held += array[len(head(ARRAY, count)) :]
+        held_count += count
+        if len(held) > HELD_BYTES:
+            break
+    else:
+        yield head(ARRAY, held_count) + held
+        return
+    yield _OPEN_ARRAY + held
+    async for count, array in arrays:
+        yield array[len(head(ARRAY, count)) :]
+    yield _BREAK
