@@ -28,6 +28,7 @@ ClusterReason = Literal[
     "certificate_expires",
     "history_fails",
     "history_gaps",
+    "history_filling",
     "wrong_clock",
     "different_settings",
     "different_releases",
@@ -106,7 +107,8 @@ class Condition(NamedTuple):
     """What only a node itself knows. `free_bytes` is None if its disk is full, or if it has none.
 
     `missing_peers` are the nodes to which it should be connected, but is not. Each of the `history_gaps` has its first
-    and its last log index. They are None if the history has not answered.
+    and its last log index. They are None if the history has not answered. `history_filling` says how full it is,
+    if that needs an operator.
     """
 
     node_id: str
@@ -118,6 +120,7 @@ class Condition(NamedTuple):
     ca_expires_at: datetime | None
     history_fault: str | None
     history_gaps: Sequence[tuple[int, int]] | None
+    history_filling: str | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
@@ -152,6 +155,13 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             "start a node that has them, and it gets them from there"
         )
         yield need("history_gaps", detail, name)
+    if node.history_filling:
+        detail = (
+            f"the history of {name} {node.history_filling}. When it is full, its oldest trades and receipts go. Raise "
+            "`max_bytes` under [history], or accept this with `warn_when_filling = false`, and restart the node; "
+            "`raftbook history follow` keeps a copy"
+        )
+        yield need("history_filling", detail, name)
 
 
 def _failing_history(node_id: str, fault: str) -> dict[str, str]:

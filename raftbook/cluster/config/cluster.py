@@ -214,6 +214,9 @@ class HistoryConfig(Struct, frozen=True, kw_only=True):
     # 0 keeps everything that fits.
     keep_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
 
+    # `raftbook cluster status` warns from 80 % of `max_bytes` on. Turn it off if you accept that the oldest part goes.
+    warn_when_filling: bool = True
+
 
 class RankingConfig(Struct, frozen=True, kw_only=True):
     """The [ranking](../group.md#the-ranking) shows the value and the profit of every account.

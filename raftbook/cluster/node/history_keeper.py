@@ -1,4 +1,4 @@
-"""The history on a node: it hands what the log led to to a process of its own, and asks it.
+"""Sends applied events to the history process, and queries it.
 
 The loop only collects bytes, and sends them four times a second, or when somebody asks. What the process has not
 confirmed is kept, and sent again if the process has to be started again.
@@ -13,6 +13,7 @@ import socket
 import subprocess
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
 from itertools import islice
 from typing import Final, Protocol, TypeVar
 
@@ -22,6 +23,7 @@ from structlog import get_logger
 from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.questions import Items, Question
 from raftbook.records.history.worker.confirmation import witnesses_in
 from raftbook.records.history.worker.messages import (
@@ -30,6 +32,7 @@ from raftbook.records.history.worker.messages import (
     Ask,
     Confirmed,
     Evidence,
+    Filled,
     Forget,
     Found,
     Frames,
@@ -44,6 +47,7 @@ from raftbook.records.history.worker.messages import (
     Told,
     Witness,
     decode_from_history,
+    decode_symbols,
     frame,
 )
 from raftbook.security.logs import traceback_of
@@ -123,6 +127,9 @@ class HistoryKeeper:
         self._writer: asyncio.StreamWriter | None = None
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
+        self._is_first_process = True
+        self.used_ratio = 0.0
+        """The share of its room that the history takes."""
 
     def start(self, on_missing: Callable[[Missing], None]) -> None:
         """`on_missing` is to look for what other nodes have, and to call `supply`."""
@@ -220,7 +227,10 @@ class HistoryKeeper:
         else:
             self._tell()
             may_have_steps = state.exchange.timetable.is_used
-            witnesses = heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
+            # At a usual start, a mark confirms the file up to the snapshot, and the log has all that follows.
+            is_marked = self._beginnings[-1] in found.marks or not self._beginnings[-1][0]
+            needs_none = is_marked and self._is_first_process and not is_final
+            witnesses = [] if needs_none else heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
             self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
 
     # Questions.
@@ -288,6 +298,7 @@ class HistoryKeeper:
                 return
             self._trouble = ""
             self._ends += 1
+            self._is_first_process = False
             _log.error("the process of the history has ended, and is started again", error=failure)
             await asyncio.sleep(_RESTART_S)
 
@@ -304,11 +315,24 @@ class HistoryKeeper:
             command, stdin=subprocess.DEVNULL, pass_fds=(descriptor,), env=with_import_path(dict(os.environ))
         )
 
+    async def _tell_terms(self, connection: socket.socket) -> None:
+        """Answer the process's requests for the terms of instruments. It sends one at a time."""
+        reader, writer = await asyncio.open_unix_connection(sock=connection)
+        frames = Frames()
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(_READ_BYTES):
+                for symbols in map(decode_symbols, frames.feed(data)):
+                    exchange = self._state().exchange
+                    writer.write(frame(look_up_terms(symbols, exchange.instruments, exchange.assets)))
+
     async def _serve(self) -> None:
         """Start the process, and hear what it says until it ends."""
         own, other = socket.socketpair()
+        own_terms, other_terms = socket.socketpair()
         with other:
+            socket.send_fds(own, [b"\0"], [other_terms.fileno()])
             self._process = self._start_process(other)
+        telling = asyncio.create_task(self._tell_terms(own_terms), name="history terms")
         try:
             reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
             for _, told in self._waiting:
@@ -323,6 +347,9 @@ class HistoryKeeper:
                 for body in frames.feed(data):
                     self._hear(decode_from_history(body))
         finally:
+            other_terms.close()  # Not earlier: macOS loses a socket that is closed while it is being passed.
+            telling.cancel()
+            telling.add_done_callback(lambda _: own_terms.close())
             if self._time_timer is not None:
                 self._time_timer.cancel()
             (self._writer or own).close()
@@ -346,6 +373,8 @@ class HistoryKeeper:
             self._has_asked_to_sync = False
         elif isinstance(message, Found):
             self._compare(message)
+        elif isinstance(message, Filled):
+            self.used_ratio = message.ratio
         elif isinstance(message, Notice):
             _log.warning(message.event, **message.details)
         elif isinstance(message, Missing):
@@ -365,7 +394,7 @@ def _counted_bytes(message: bytes) -> int:
 
 def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:
     """The latest trades of each symbol and transfers of each account up to `time`. O(those in the state)."""
-    for book in state.exchange.books.values():
+    for book in state.exchange.catalog.unarchived():
         trades = witnesses_in(reversed(book.trades), may_have_steps=state.exchange.timetable.is_used)
         yield from islice((trade for trade in trades if trade.time <= time), _WITNESSES)
     for transfers in state.exchange.funds.transfers.values():

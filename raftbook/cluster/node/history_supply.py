@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import heapq
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Final
@@ -127,13 +128,13 @@ class HistorySupply:
         self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades)))
 
     def _latest_trades(self, up_to: int) -> list[bytes]:
-        """As many as follow each other without a gap. O(trades in the state)."""
-        books = self._state().exchange.books.values()
-        trades = sorted((trade_id_of(trade), trade) for book in books for trade in book.trades)
+        """As many as follow each other without a gap. O(books and those trades)."""
+        books = self._state().exchange.catalog.unarchived()
         latest: list[bytes] = []
         oldest_id = 0
-        for trade_id, trade in reversed(trades):
+        for trade in heapq.merge(*(reversed(book.trades) for book in books), key=trade_id_of, reverse=True):
             if place_of(trade).log_index <= up_to:
+                trade_id = trade_id_of(trade)
                 if latest and trade_id != oldest_id - 1:
                     break
                 oldest_id = trade_id

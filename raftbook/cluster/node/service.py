@@ -460,6 +460,7 @@ class NodeService:
             status=self.status(),
             in_flight=self._member.raft.in_flight if self._member.raft.leads else 0,
             snapshot_s=self._snapshots.writer.took_s,
+            history_used_ratio=self.history.used_ratio,
             differing_peers=len({difference.peer for difference in self._member.differences}),
             submissions_executed=sum(exchange.watermarks.values()),
             leader_changes=self._leadership_log.changes,

@@ -27,6 +27,7 @@ from raftbook.records.history.money.movements import (
     changes_by_transfer,
     is_collected,
 )
+from raftbook.records.history.money.terms import money_terms
 from raftbook.vocabulary.events import (
     AssetEvent,
     FillCorrection,
@@ -165,7 +166,8 @@ class Audit:
     def _trade(self, trade: Trade) -> None:
         self.trade_count += 1
         instrument = self._exchange.instruments[trade.symbol]
-        changes = changes_by_trade(trade, instrument, self._exchange.assets)
+        terms = money_terms(instrument, self._exchange.assets)
+        changes = [] if terms is None else changes_by_trade(trade, terms)
         if instrument.is_contract:
             self._contracts[trade.symbol].collateral -= sum(change.amount.mantissa for change in changes)
             self._change_positions(trade)

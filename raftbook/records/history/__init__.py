@@ -10,6 +10,9 @@ have come to the same index give the same answers.
     extent.py        which log indexes a history covers
     postings.py      in which blocks each account, symbol and order occurs
     sections.py      the index: a tree of these notes
+    folding.py       turns the sums of the index into sums by asset
+    candle_rows.py   candles in the database
+    remains.py       what outlives the limits: daily candles, and totals
     conversion.py    the files of earlier releases
     store.py         the database
     ledger.py        the changes of an account's balances, and the balance after each

@@ -158,6 +158,10 @@ def place_of(item: bytes) -> Place:
     return Place(head.log_index, head.timestamp)
 
 
+def log_index_of(item: bytes) -> int:
+    return place_of(item).log_index
+
+
 def trade_id_of(trade: bytes) -> int:
     return decode_trade(trade).trade_id
 

@@ -15,30 +15,43 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from functools import cached_property, partial
 from itertools import chain, groupby, islice, takewhile
 from typing import Final, NamedTuple
 
 from msgspec import Struct
 
 from raftbook.records.history.conversion import large_blocks_with
+from raftbook.records.history.folding import fees_wanted, is_folded, terms_in
 from raftbook.records.history.items import Place, decode_movement, decode_payout, decode_transfer, place_of
 from raftbook.records.history.money.movements import (
     Change,
-    buyers_fee_asset,
     change_by_movement,
     changes_by_payout,
     changes_by_trade,
     changes_by_transfer,
 )
 from raftbook.records.history.money.sums import COLLECTED, Sums
+from raftbook.records.history.money.terms import TermGroups, TermsCache, grouped
 from raftbook.records.history.postings import ADJUSTED, PAYOUTS, SETTLED, TRANSFERS, add_money, name_key
-from raftbook.records.history.sections import HistoryBlocks, Wanted, add_stored_sums, blocks_with
+from raftbook.records.history.sections import (
+    SUMS,
+    HistoryBlocks,
+    Section,
+    Wanted,
+    blocks_in_memory,
+    blocks_in_section,
+    leaves,
+    row_in,
+    split_by_sections,
+    sums_in,
+)
 from raftbook.records.history.store import Reader, read_block, read_fresh
-from raftbook.vocabulary.codes import BUY, MONEY_MOVED, POSITION_SETTLED, SELL, TRADE, TRANSFERRED
-from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
+from raftbook.vocabulary.codes import MONEY_MOVED, POSITION_SETTLED, TRADE, TRANSFERRED
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind
 from raftbook.vocabulary.events import MovementEvent
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord, Instrument
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
 
 MOST_LARGE_BLOCKS: Final = 128
@@ -48,11 +61,11 @@ _FRESH: Final = MAX_INTEGER
 
 
 class Holdings(Struct, frozen=True, array_like=True):
-    """What the exchange knows at the log index `index`: the balances of the account, and what explains its trades."""
+    """What the exchange knows at the log index `index`: the balances of the account, and the assets."""
 
     index: int
     balances: list[BalanceRecord]
-    instruments: dict[str, Instrument]
+    is_fee_account: bool
     assets: dict[str, AssetRecord]
 
 
@@ -74,20 +87,16 @@ class Line(NamedTuple):
     movement: MovementEvent | None = None
 
 
-def lines_in(
-    items: Iterable[bytes],
-    instruments: Mapping[str, Instrument],
-    assets: Mapping[str, AssetRecord],
-    is_wanted: Callable[[Change], bool],
-    block: int = 0,
-) -> list[Line]:
+def lines_in(items: list[bytes], terms: TermsCache, is_wanted: Callable[[Change], bool], block: int = 0) -> list[Line]:
     """The wanted lines of these items, in log order and without balances."""
     lines: list[Line] = []
+    trades = {item: decode_trade(item) for item in of_kind(items, TRADE)}
+    known = terms.of({trade.symbol for trade in trades.values() if trade.taker_fee is not None})
     for item in items:
         kind, trade_id, symbol, reference, moved = kind_of(item), None, None, None, None
-        if kind == TRADE and (trade := decode_trade(item)).symbol in instruments:
+        if kind == TRADE and (trade := trades[item]).taker_fee is not None:
             place, trade_id, symbol = Place(trade.log_index, trade.timestamp), trade.trade_id, trade.symbol
-            changes = changes_by_trade(trade, instruments[trade.symbol], assets)
+            changes = changes_by_trade(trade, known[trade.symbol])
         elif kind == TRANSFERRED:
             transfer = decode_transfer(item)
             place, reference = Place(transfer.log_index, transfer.timestamp), transfer.reference
@@ -113,21 +122,8 @@ class Ledger:
 
     def __init__(self, reader: Reader, account: str, asset: str | None, holdings: Holdings) -> None:
         self._reader, self._account, self._asset, self._holdings = reader, account, asset, holdings
-        instruments = holdings.instruments.values()
-        collected = [one for one in instruments if one.fee_account == account]
-        self._names = None if collected else (account,)
+        self._names = None if holdings.is_fee_account else (account,)
         """One of these occurs in each wanted item. Trades do not name their fee account."""
-        traded = {name_key(one.symbol) for one in instruments if asset in (one.base_asset, one.quote_asset)}
-        self._wanted = [
-            Wanted((account,), None if asset is None else traded, (SETTLED, PAYOUTS)),
-            Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS, ADJUSTED)),
-        ]
-        for side, symbols in (
-            (BUY, [one.symbol for one in collected if asset in (None, buyers_fee_asset(one))]),
-            (SELL, [one.symbol for one in collected if asset in (None, one.quote_asset)]),
-        ):
-            if symbols:
-                self._wanted.append(Wanted((COLLECTED,), {*map(name_key, symbols)}, (side,)))
 
     # Lines.
 
@@ -137,11 +133,49 @@ class Ledger:
             yield [line for line in self._lines_in(number) if line.place.log_index <= self._holdings.index]
 
     def _blocks(self, within: HistoryBlocks) -> Iterator[int]:
-        connection, newest_first = self._reader.connection, within.newest_first
-        of_each = [blocks_with(connection, self._reader.newest, wanted, within) for wanted in self._wanted]
-        small = (number for number, _ in groupby(heapq.merge(*of_each, reverse=newest_first)))
-        parts = [self._large_blocks(within), small, [_FRESH] if within.first <= _FRESH == within.last else []]
-        return chain.from_iterable(reversed(parts) if newest_first else parts)
+        connection, newest = self._reader.connection, self._reader.newest
+
+        def merged(wanted: list[Wanted], blocks_of: Callable[[Wanted, HistoryBlocks], Iterator[int]]) -> Iterator[int]:
+            of_each = [blocks_of(one, within) for one in wanted]
+            return (number for number, _ in groupby(heapq.merge(*of_each, reverse=within.newest_first)))
+
+        def in_sections() -> Iterator[int]:
+            for section in leaves(connection, within, self._may_have_lines):
+                wanted = self._wanted(terms_in(connection, section, self._reader.terms))
+                yield from merged(wanted, partial(blocks_in_section, connection, section))
+
+        def in_memory() -> Iterator[int]:
+            if newest.first <= within.last:
+                yield from merged(self._wanted_in_memory, partial(blocks_in_memory, newest))
+
+        fresh = [_FRESH] if within.first <= _FRESH == within.last else []
+        parts = [self._large_blocks(within), in_sections(), in_memory(), fresh]
+        return chain.from_iterable(reversed(parts) if within.newest_first else parts)
+
+    def _may_have_lines(self, section: Section) -> bool:
+        """The folded sums of an account name every asset in which it has a line."""
+        connection, account = self._reader.connection, self._account
+        if not is_folded(connection, section):
+            return self._holdings.is_fee_account or bool(row_in(connection, section, SUMS + account))
+        assets = sums_in(connection, section, (account,)).amounts(account)
+        return bool(assets) if self._asset is None else self._asset in assets
+
+    @cached_property
+    def _wanted_in_memory(self) -> list[Wanted]:
+        symbols = self._reader.newest.sums.symbols(COLLECTED if self._holdings.is_fee_account else self._account)
+        return self._wanted(grouped(self._reader.terms.of(symbols)))
+
+    def _wanted(self, groups: TermGroups) -> list[Wanted]:
+        """The postings of the lines, in blocks whose trades have these terms."""
+        account, asset = self._account, self._asset
+        traded = (symbols for terms, symbols in groups if asset in (terms.base_asset, terms.quote_asset))
+        fees = fees_wanted([group for group in groups if group[0].fee_account == account])
+        return [
+            Wanted((account,), None if asset is None else {*map(name_key, chain(*traded))}, (SETTLED,)),
+            Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS, ADJUSTED)),
+            Wanted((account,), None, (PAYOUTS,)),  # Their contracts may have traded in other blocks.
+            *(wanted for (_, paid_in, _), wanted in fees.items() if asset in (None, paid_in)),
+        ]
 
     def _large_blocks(self, within: HistoryBlocks) -> Iterable[int]:
         return large_blocks_with(self._reader.connection, self._names, within) if self._reader.has_large_blocks else ()
@@ -154,7 +188,7 @@ class Ledger:
         def is_wanted(change: Change) -> bool:
             return change.account == self._account and self._asset in (None, change.asset)
 
-        return lines_in(self._items_in(number), self._holdings.instruments, self._holdings.assets, is_wanted, number)
+        return lines_in(self._items_in(number), self._reader.terms, is_wanted, number)
 
     # Balances.
 
@@ -259,24 +293,15 @@ class Ledger:
             return None
         sums = Sums()
         names = self._names or (self._account, COLLECTED)
-        for rest in add_stored_sums(self._reader.connection, sums, names, within):
-            for number in self._blocks(rest):
-                add_money(sums, self._items_in(number))
-                yield
-        return Counter(sums.in_assets(self._account, self._holdings.instruments, self._holdings.assets))
-
-
-def collected_fees(reader: Reader) -> Generator[None, None, bytes | None]:
-    """The row COLLECTED of the whole history. None if it lacks a part, or has blocks without sums."""
-    if reader.extent.complete_from or reader.has_large_blocks:
-        return None
-    connection, sums = reader.connection, Sums()
-    for rest in add_stored_sums(connection, sums, (COLLECTED,), HistoryBlocks(0, _FRESH)):
-        for number in blocks_with(connection, reader.newest, Wanted((COLLECTED,), None, (BUY, SELL, ADJUSTED)), rest):
-            add_money(sums, read_block(connection, number))
+        whole, rest = split_by_sections(self._reader.connection, within)
+        for section in whole:
+            sums_in(self._reader.connection, section, names, sums)
+        for number in chain.from_iterable(map(self._blocks, rest)):
+            add_money(sums, self._items_in(number))
             yield
-    add_money(sums, read_fresh(connection))
-    return sums.row_of(COLLECTED)
+        sums.rows = {name: sums.rows.get(name, {}) for name in names}
+        sums.fold(self._reader.terms.of({symbol for name in names for symbol in sums.symbols(name)}))
+        return Counter(sums.amounts(self._account))
 
 
 def _amount_of(line: Line) -> int:

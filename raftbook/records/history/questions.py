@@ -15,7 +15,6 @@ from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
 from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
 
 Cursor = tuple[int, int]
@@ -67,7 +66,20 @@ class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
 
 
 class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
-    """The fees of all trades, by symbol."""
+    """The Totals of all fees: the folded row COLLECTED."""
+
+
+class FindCameIn(Struct, frozen=True, array_like=True, tag="came_in"):
+    """The Totals of all transfers up to this log index: the row CAME_IN."""
+
+    up_to: int
+
+
+class FindRoom(Struct, frozen=True, array_like=True, tag="room"):
+    """How full the history is under this limit, and how it has grown until `time`."""
+
+    max_bytes: int
+    time: int
 
 
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
@@ -146,15 +158,13 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
     """All that `accounts` took part in, in the next items up to log index `up_to`. The cursor counts all items.
 
-    `last` is that of the stretch before. The instruments and assets are those at `up_to`.
+    `last` is that of the stretch before.
     """
 
     cursor: Cursor
     last: Place
     up_to: int
     accounts: tuple[str, ...] | None
-    instruments: dict[str, Instrument]
-    assets: dict[str, AssetRecord]
     most_items: int
 
 
@@ -174,6 +184,8 @@ Question = (
     | FindLedger
     | FindBalances
     | FindFees
+    | FindCameIn
+    | FindRoom
     | FindCandles
     | FindWindows
     | FindAggregates
@@ -237,8 +249,22 @@ class Balances(Struct, frozen=True, array_like=True):
     balances: dict[str, Number] | None
 
 
-class Fees(Struct, frozen=True, array_like=True):
-    """The row COLLECTED of money/sums.py. None if the history cannot add up all trades."""
+class Room(Struct, frozen=True, array_like=True):
+    """The history takes `size_bytes` of `max_bytes`, and reaches back `kept_ns`.
+
+    It has grown by `grown_bytes` in the last `measured_ns`.
+    """
+
+    size_bytes: int
+    max_bytes: int
+    has_removed: bool
+    kept_ns: int
+    grown_bytes: int
+    measured_ns: int
+
+
+class Totals(Struct, frozen=True, array_like=True):
+    """A row of money/sums.py. None if the history cannot add up the whole log."""
 
     row: bytes | None
 

@@ -5,7 +5,8 @@ each other, they get a parent. The rows of a parent point to its children instea
 sections without a parent, and visits only the children that have a match. So its work grows with the logarithm of the
 history, even if it finds nothing.
 
-A section also has the sums (money/sums.py) of its blocks, in rows whose names begin with SUMS.
+A section also has the sums (money/sums.py) of its blocks, in rows whose names begin with SUMS. folding.py rewrites
+them once.
 
 A section is written once, at the end of its tables, so writing touches few pages. Its rows may name blocks that have
 been removed since. The rows of the newest blocks are in memory until there are enough for a section.
@@ -55,7 +56,7 @@ CREATE TABLE IF NOT EXISTS postings (section INTEGER, name TEXT, row, UNIQUE (se
 
 _ADD_ROW: Final = "INSERT INTO postings VALUES (?, ?, ?)"
 _ROW: Final = "SELECT row FROM postings WHERE section = ? AND name = ?"
-_SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
+SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
 class HistoryBlocks(NamedTuple):
@@ -78,7 +79,7 @@ class Wanted(NamedTuple):
         return set().union(*(places_in(row, self.keys, bits) for row in rows))
 
 
-class _Section(NamedTuple):
+class Section(NamedTuple):
     """It covers the blocks from `first` to `last`, and has this `place` in its parent."""
 
     id: int
@@ -87,12 +88,16 @@ class _Section(NamedTuple):
     last: int
     place: int | None
 
+    @property
+    def blocks(self) -> HistoryBlocks:
+        return HistoryBlocks(self.first, self.last)
 
-def _children(connection: Connection, parent: int, within: HistoryBlocks | None = None) -> list[_Section]:
-    rows = connection.execute(f"{_SECTIONS} WHERE parent = ? ORDER BY first", (parent,))
+
+def children_of(connection: Connection, parent: int, within: HistoryBlocks | None = None) -> list[Section]:
+    rows = connection.execute(f"{SECTIONS} WHERE parent = ? ORDER BY first", (parent,))
     if within is None:
-        return [*map(_Section._make, rows)]
-    found = [one for one in map(_Section._make, rows) if one.last >= within.first and one.first <= within.last]
+        return [*map(Section._make, rows)]
+    found = [one for one in map(Section._make, rows) if one.last >= within.first and one.first <= within.last]
     return found[::-1] if within.newest_first else found
 
 
@@ -102,11 +107,11 @@ def _children(connection: Connection, parent: int, within: HistoryBlocks | None 
 def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     """The blocks that have what is wanted. `newest` is the index of the blocks after the last section."""
     if within.newest_first:
-        yield from _in_memory(newest, wanted, within)
-    for root in _children(connection, _ROOT, within):
-        yield from _in_section(connection, root, wanted, within)
+        yield from blocks_in_memory(newest, wanted, within)
+    for root in children_of(connection, _ROOT, within):
+        yield from blocks_in_section(connection, root, wanted, within)
     if not within.newest_first:
-        yield from _in_memory(newest, wanted, within)
+        yield from blocks_in_memory(newest, wanted, within)
 
 
 def blocks_of_order(
@@ -115,30 +120,30 @@ def blocks_of_order(
     """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
     keys = {order_key(order_id)}
     young, old = (Wanted((name,), keys, (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
-    home = connection.execute(f"{_SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
+    home = connection.execute(f"{SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
     if home is None:
-        early = _in_memory(newest, young, within)
+        early = blocks_in_memory(newest, young, within)
     else:
-        early = _in_section(connection, _Section(*home), young, within)
+        early = blocks_in_section(connection, Section(*home), young, within)
     late = blocks_with(connection, newest, old, within)
     # The young row covers the section that accepted the order. The old rows cover the sections after it.
     for part in (late, early) if within.newest_first else (early, late):
         yield from part
 
 
-def _in_memory(newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
+def blocks_in_memory(newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     if newest.first <= within.last:
         yield from _inside(newest.first, wanted.places(map(newest.row, wanted.names)), within)
 
 
-def _in_section(connection: Connection, section: _Section, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
+def blocks_in_section(connection: Connection, section: Section, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
     places = wanted.places(row for name in wanted.names for (row,) in connection.execute(_ROW, (section.id, name)))
     if places and section.level == 0:
         yield from _inside(section.first, places, within._replace(last=min(within.last, section.last)))
     elif places:
-        for child in _children(connection, section.id, within):
+        for child in children_of(connection, section.id, within):
             if child.place in places:
-                yield from _in_section(connection, child, wanted, within)
+                yield from blocks_in_section(connection, child, wanted, within)
 
 
 def _inside(first: int, places: Iterable[int], within: HistoryBlocks) -> Iterator[int]:
@@ -146,24 +151,45 @@ def _inside(first: int, places: Iterable[int], within: HistoryBlocks) -> Iterato
     return (number for number in numbers if within.first <= number <= within.last)
 
 
-def add_stored_sums(
-    connection: Connection, sums: Sums, accounts: Sequence[str], within: HistoryBlocks
-) -> list[HistoryBlocks]:
-    """Add the sums of all sections that lie wholly `within`. Returns the ranges of blocks that they leave out."""
+def leaves(
+    connection: Connection, within: HistoryBlocks, may_match: Callable[[Section], bool], parent: int = _ROOT
+) -> Iterator[Section]:
+    """The sections of level 0 that `may_match`, as all their parents do."""
+    for section in filter(may_match, children_of(connection, parent, within)):
+        yield from leaves(connection, within, may_match, section.id) if section.level else (section,)
+
+
+def row_in(connection: Connection, section: Section, name: str) -> bytes:
+    """Empty if the section has no such row."""
+    (row,) = connection.execute(_ROW, (section.id, name)).fetchone() or (b"",)
+    return bytes(row)
+
+
+def sums_in(connection: Connection, section: Section, accounts: Iterable[str], sums: Sums | None = None) -> Sums:
+    """The sums of these accounts, added to `sums` if it is given."""
+    sums = sums or Sums()
+    for account in accounts:
+        if row := row_in(connection, section, SUMS + account):
+            sums.add_row(account, row)
+    return sums
+
+
+def add_all_sums(connection: Connection, sums: Sums, section: Section) -> None:
+    sql = "SELECT name, row FROM postings WHERE section = ? AND name GLOB ?"
+    for name, row in connection.execute(sql, (section.id, f"{SUMS}*")):
+        sums.add_row(name.removeprefix(SUMS), row)
+
+
+def split_by_sections(connection: Connection, within: HistoryBlocks) -> tuple[list[Section], list[HistoryBlocks]]:
+    """The largest sections that lie wholly `within`, and the ranges of blocks that they leave out."""
     whole = [*_whole_sections(connection, _ROOT, within)]
-    for section in whole:
-        for account in accounts:
-            for (row,) in connection.execute(_ROW, (section.id, SUMS + account)):
-                sums.add_row(account, row)
-    return (
-        [HistoryBlocks(within.first, whole[0].first - 1), HistoryBlocks(whole[-1].last + 1, within.last)]
-        if whole
-        else [within]
-    )
+    if not whole:
+        return [], [within]
+    return whole, [HistoryBlocks(within.first, whole[0].first - 1), HistoryBlocks(whole[-1].last + 1, within.last)]
 
 
-def _whole_sections(connection: Connection, parent: int, within: HistoryBlocks) -> Iterator[_Section]:
-    for section in _children(connection, parent, within):
+def _whole_sections(connection: Connection, parent: int, within: HistoryBlocks) -> Iterator[Section]:
+    for section in children_of(connection, parent, within):
         if within.first <= section.first and section.last <= within.last:
             yield section
         elif section.level:
@@ -178,10 +204,11 @@ def add_section(connection: Connection, postings: Postings) -> None:
     sql = "INSERT INTO sections VALUES (NULL, 0, ?, ?, NULL, ?)"
     section = connection.execute(sql, (postings.first, last, _ROOT)).lastrowid
     connection.executemany(_ADD_ROW, ((section, name, postings.row(name)) for name in postings.names()))
-    _add_sums(connection, section, postings.sums)
+    replace_sums(connection, section, postings.sums)
 
 
-def _add_sums(connection: Connection, section: int | None, sums: Sums) -> None:
+def replace_sums(connection: Connection, section: int | None, sums: Sums) -> None:
+    connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
     connection.executemany(_ADD_ROW, ((section, SUMS + name, sums.row_of(name)) for name in sorted(sums.rows)))
 
 
@@ -191,12 +218,17 @@ def last_in_sections(connection: Connection) -> int:
     return int(last)
 
 
-def grow_tree(connection: Connection) -> bool:
-    """Take one step towards a parent for sections that need one. Returns whether there was anything to do."""
-    for parent in _children(connection, _UNFINISHED):
+def fill_parent(connection: Connection) -> bool:
+    """Take one step to finish a parent. Returns whether there was one."""
+    for parent in children_of(connection, _UNFINISHED):
         _fill(connection, parent)
         return True
-    for level, found in groupby(_children(connection, _ROOT), attrgetter("level")):
+    return False
+
+
+def begin_parent(connection: Connection) -> bool:
+    """Begin a parent for sections that need one. Returns whether there were any. No other may be unfinished."""
+    for level, found in groupby(children_of(connection, _ROOT), attrgetter("level")):
         if len(run := [*found]) >= CHILDREN:
             # Take all of them if the others would be too few for a parent. Those might never get one.
             children = run if len(run) < 2 * CHILDREN else run[:CHILDREN]
@@ -208,9 +240,9 @@ def grow_tree(connection: Connection) -> bool:
     return False
 
 
-def _fill(connection: Connection, parent: _Section) -> None:
+def _fill(connection: Connection, parent: Section) -> None:
     """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
-    children = _children(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
+    children = children_of(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
     (done,) = connection.execute("SELECT max(name) FROM postings WHERE section = ?", (parent.id,)).fetchone()
     sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
     cursors = [connection.execute(sql, (child.place, child.id, done or YOUNG + "~")) for child in children]
@@ -248,8 +280,7 @@ def cut_sections(connection: Connection, last: int, sums_of: Callable[[HistoryBl
     connection.execute(sql, (_ROOT, last))
     _drop(connection, "level > 0 AND last > ?", last)
     for section, first in connection.execute("SELECT id, first FROM sections WHERE last > ?", (last,)).fetchall():
-        connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
-        _add_sums(connection, section, sums_of(HistoryBlocks(first, last)))
+        replace_sums(connection, section, sums_of(HistoryBlocks(first, last)))
         connection.execute("UPDATE sections SET last = ? WHERE id = ?", (last, section))
 
 

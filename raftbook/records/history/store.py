@@ -13,9 +13,9 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from functools import reduce
-from itertools import chain, pairwise, takewhile
+from contextlib import closing, contextmanager
+from functools import partial, reduce
+from itertools import chain, pairwise, starmap, takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
@@ -26,11 +26,14 @@ from isal import isal_zlib
 from raftbook.errors import SequenceGapError
 from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
-from raftbook.records.history import conversion, sections
+from raftbook.records.history import conversion, remains, sections
+from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, candle_from, candle_row
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.items import ACCEPTED, Place, head_of, place_of, trade_id_of
+from raftbook.records.history.folding import fold_next
+from raftbook.records.history.items import ACCEPTED, Place, head_of, log_index_of, place_of, trade_id_of
 from raftbook.records.history.money.sums import Sums
+from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import Postings, add_money
 from raftbook.records.history.selection import items_with
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
@@ -47,6 +50,9 @@ _SMALLER: Final = 1
 """Levels of isal. The second takes almost three times as long, and saves a fifth."""
 CHECKPOINT_BYTES: Final = 32 << 20
 """Each checkpoint syncs the disk, which the log needs as well."""
+MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
+WRITE_AHEAD_SHARE: Final = 4
+"""The write-ahead file gets at most a quarter of the room."""
 _PAGE_BYTES: Final = 8_192
 """A block takes about 2,000 bytes, and the rest of a page is lost if the next one does not fit."""
 _CACHE_KIB: Final = 16_384
@@ -55,7 +61,6 @@ _INCREMENTAL: Final = 2
 """The value of `auto_vacuum` in a file that can give free pages back to the disk."""
 _VERSION: Final = 1
 
-CANDLE_COLUMNS: Final = ", ".join(Candle._fields)
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS head (last_index, complete_from, last_trade_id, digest);
 CREATE TABLE IF NOT EXISTS extent (extent);
@@ -77,7 +82,7 @@ CANDLES_BETWEEN: Final = (
     f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? AND start < ? "  # noqa: S608
     "ORDER BY start"
 )
-_SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?{', ?' * len(Candle._fields)})"  # noqa: S608
+_SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
 
 
 def compress(items: Sequence[bytes], level: int = _SMALLER) -> bytes:
@@ -97,9 +102,16 @@ def decompress(raw: bytes, item_count: int) -> list[bytes]:
     return split_events(inflate(raw), item_count)
 
 
-def candle_from(row: Sequence[int | str]) -> Candle:
-    """SQLite has no integers beyond 64 bits, so larger sums are text."""
-    return Candle(*map(int, row))
+def write_ahead_bytes(max_bytes: int) -> int:
+    """The part of the history's limit that SQLite's write-ahead file gets."""
+    return min(MOST_WRITE_AHEAD_BYTES, max_bytes // WRITE_AHEAD_SHARE)
+
+
+def size_of(connection: sqlite3.Connection) -> int:
+    """The bytes that the history takes of the file. The rest is free for what comes."""
+    names = ("page_count", "freelist_count", "page_size")
+    pages, spare, page_bytes = (connection.execute(f"PRAGMA {name}").fetchone()[0] for name in names)
+    return int((pages - spare) * page_bytes)
 
 
 class DamagedFileError(Exception):
@@ -187,6 +199,7 @@ class Reader(NamedTuple):
     extent: Extent
     newest: Postings
     has_large_blocks: bool
+    terms: TermsCache
 
     def close(self) -> None:
         self.connection.close()
@@ -202,12 +215,17 @@ class Store:
         is_durable: bool = True,
         checkpoint_bytes: int = CHECKPOINT_BYTES,
         like: Store | None = None,
+        terms: TermsCache | None = None,
     ) -> None:
         """Open the file, or begin a new one. With `is_durable`, it survives a loss of power.
 
         When SQLite's write-ahead file has `checkpoint_bytes`, it is written into the database. A new file that is
         `like` another store gets the same sizes of pages and blocks, so that the same items take no more room.
+        Without `terms`, it cannot turn trades into amounts, so it has no ledger.
         """
+        self.terms = terms or TermsCache()
+        self._trimmed_symbols: set[str] | None = None
+        """The symbols that may have candles of removed trades. None if any symbol may."""
         self._large_up_to = 0 if like is None else like.last_large_index()
         """Items up to this log index go into large blocks."""
         self._path = str(path)
@@ -237,7 +255,7 @@ class Store:
             f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
             f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self.page_bytes};"
             f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
-            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} COMMIT;"
+            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} {remains.REMAINS_TABLES} COMMIT;"
         )
         with self._transaction():
             if connection.execute("SELECT * FROM head").fetchone() is None:
@@ -274,14 +292,14 @@ class Store:
         """The history as it is now, whatever comes in later. A store in memory has only one connection for all."""
         newest, has_large_blocks = self._postings(), not self.is_converted
         if self.is_in_memory:
-            return Reader(self._connection, self.extent, newest, has_large_blocks)
+            return Reader(self._connection, self.extent, newest, has_large_blocks, self.terms)
         connection = sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
         try:
             connection.executescript("BEGIN; SELECT * FROM head")  # The first read fixes the moment.
         except BaseException:
             connection.close()
             raise
-        return Reader(connection, self.extent, newest, has_large_blocks)
+        return Reader(connection, self.extent, newest, has_large_blocks, self.terms)
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -290,22 +308,22 @@ class Store:
             yield self._connection
             self._connection.execute("COMMIT")
         except BaseException:
-            self._newest = None
+            self._newest = self._trimmed_symbols = None
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
             raise
 
     @contextmanager
-    def _changing(self, state: _State) -> Iterator[sqlite3.Connection]:
+    def _changing(self, state: _State, new_items: Sequence[bytes] = ()) -> Iterator[sqlite3.Connection]:
         """A transaction that leads to `state`."""
-        extent = state.extent
         with self._transaction() as connection:
             yield connection
+            extent = remains.resumed(connection, new_items, state.extent)
             sql = "UPDATE head SET last_index = ?, complete_from = ?, last_trade_id = ?, digest = ?"
             connection.execute(sql, (extent.index, extent.complete_from, state.last_trade_id, state.digest))
             if (extent.removed_up_to, extent.gaps) != (self.extent.removed_up_to, self.extent.gaps):
                 connection.execute("UPDATE extent SET extent = ?", (msgspec.msgpack.encode(extent),))
-        self._state = state
+        self._state = state._replace(extent=extent)
 
     # What comes in.
 
@@ -330,6 +348,7 @@ class Store:
         """Take in candles of a minute that have no trades, by symbol. They must be older than all later trades."""
         with self._transaction():
             self._add_minutes(minutes)
+        self._trimmed_symbols = None
 
     def add_page(self, through: int, items: Sequence[bytes], *, may_have_gaps: bool = False) -> None:
         """Take in what another history has: all items up to `through`, and perhaps the first ones of the next entry.
@@ -337,7 +356,7 @@ class Store:
         SequenceGapError: as in `add`, unless the items `may_have_gaps`.
         """
         found = [*self.begun, *items]
-        whole = bisect_right(found, through, key=lambda item: place_of(item).log_index)
+        whole = bisect_right(found, through, key=log_index_of)
         if may_have_gaps:
             self._append(found[:whole], _State(self.extent.ending_at(through), None, b""))
         else:
@@ -351,7 +370,7 @@ class Store:
         self.begun = []
 
     def _append(self, items: Sequence[bytes], state: _State) -> None:
-        with self._changing(state):
+        with self._changing(state, items):
             is_large = self.index < self._large_up_to
             if items or is_large:
                 rest = [*read_fresh(self._connection), *items]
@@ -372,9 +391,20 @@ class Store:
         """The digests that are known, by log index."""
         return {**dict(self._connection.execute("SELECT * FROM marks")), self.index: self.digest}
 
+    def inherit(self, other: Store) -> None:
+        """Begin a copy of `other`, with the remains of what that has removed."""
+        removed = other.extent.removed_up_to
+        with self._changing(_State(Extent(removed, removed), None, b"")) as connection:
+            remains.copy_remains(other._connection, connection, removed)
+
     def succeed(self, other: Store, extent: Extent) -> None:
         """Take over the state and marks of `other`. This store is a copy of it, and covers `extent`."""
         with self._changing(other._state._replace(extent=extent)) as connection:
+            removal = self._removal(extent.removed_up_to)
+            # The copy does not know of the gaps that it has copied.
+            removal.is_whole &= remains.are_whole(other._connection, other.extent)
+            removal.is_whole &= all(gap.after >= extent.removed_up_to for gap in other.extent.gaps)
+            removal.write(connection, self.terms)
             marks = [mark for mark in other.marks().items() if mark[1]]
             connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
 
@@ -406,7 +436,7 @@ class Store:
 
     def _add_large_blocks(self, items: list[bytes], index: int) -> list[bytes]:
         """The `items` end at `index`. Returns those that are in no block yet."""
-        count = bisect_right(items, self._large_up_to, key=lambda item: place_of(item).log_index)
+        count = bisect_right(items, self._large_up_to, key=log_index_of)
         blocks, rest = _in_blocks(items[:count], conversion.ITEMS_PER_LARGE_BLOCK)
         if rest and index >= self._large_up_to:
             blocks, rest = [*blocks, rest], []
@@ -457,10 +487,14 @@ class Store:
         return self._is_packed
 
     def pack(self) -> None:
-        """Take one short step to join the sections of the index, which keeps searches fast."""
+        """Take one short step to fold and join the sections of the index, which keeps searches fast."""
         if not self._is_packed:
             with self._transaction() as connection:
-                has_grown = sections.grow_tree(connection)
+                has_grown = (
+                    sections.fill_parent(connection)
+                    or fold_next(connection, self.terms, partial(read_block, connection))
+                    or sections.begin_parent(connection)
+                )
             self._is_packed = not has_grown
 
     @property
@@ -520,8 +554,7 @@ class Store:
         return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
 
     def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
-        row = candle if max(candle) <= MAX_INTEGER else [one if one <= MAX_INTEGER else str(one) for one in candle]
-        self._connection.execute(_SET_CANDLE, (symbol, length, *row))
+        self._connection.execute(_SET_CANDLE, (symbol, length, *candle_row(candle)))
 
     def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
         """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
@@ -567,6 +600,7 @@ class Store:
         assert index <= self.index, f"the history at {self.index} has not come to {index}"
         kept: list[bytes] = []
         since: int | None = None
+        symbols: set[str] = set()
         with self._changing(_State(self.extent.ending_at(index), None, b"")) as connection:
             for number, items in self._blocks("WHERE last_index > ? ORDER BY last_index, number", index):
                 if since is None:
@@ -574,11 +608,13 @@ class Store:
                     kept = items
                     sections.cut_sections(connection, number - 1, self._sums_of)
                     self._newest, self._is_packed = None, False
+                symbols.update(trade.symbol for trade in _trades_in(items))
                 self._delete_block(number)
+            remains.cut_remains(connection, index)
             rest = [*kept, *read_fresh(connection)]
             self._replace_fresh([item for item in rest if place_of(item).log_index <= index])
             if since is not None:
-                self._count_candles_again(since)
+                self._count_candles_again(since, symbols)
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
         self.begun = []
 
@@ -588,14 +624,14 @@ class Store:
             add_money(sums, items)
         return sums
 
-    def _count_candles_again(self, since: int) -> None:
-        """Rebuild the candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""
+    def _count_candles_again(self, since: int, symbols: set[str]) -> None:
+        """Rebuild their candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""
         connection, minute = self._connection, since - since % MINUTE_NS
-        symbols = [*self._symbols()]
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
         connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
         for _, items in self._blocks("WHERE last_time >= ? ORDER BY last_time, number", minute):
-            for symbol, minutes in minutes_of(one for one in _trades_in(items) if one.timestamp >= minute).items():
+            trades = (one for one in _trades_in(items) if one.timestamp >= minute and one.symbol in symbols)
+            for symbol, minutes in minutes_of(trades).items():
                 self._add_candles(symbol, MINUTE_NS, minutes)
         for part, length in pairwise(KEPT):
             start = since - since % length
@@ -607,7 +643,7 @@ class Store:
         """Forget the oldest few blocks that ended `before` a time. Returns whether there were any.
 
         The candles that ended before them go too. The other candles stay whole: what was added to them is not taken
-        away.
+        away. remains.py says what else stays.
         """
         sql = "SELECT number, last_index, last_time FROM blocks ORDER BY number LIMIT ?"
         oldest = self._connection.execute(sql, (BLOCKS_REMOVED_AT_ONCE if self.is_converted else 1,)).fetchall()
@@ -633,6 +669,7 @@ class Store:
         rest = items[count:]
         with self._removing(place_of(items[count - 1])) as connection:
             if number is None:
+                self._add_minutes(minutes_of(_trades_in(items[:count])))
                 self._replace_fresh(rest)
             else:
                 sql = "UPDATE blocks SET first_order_id = ?, item_count = ?, items = ? WHERE number = ?"
@@ -647,12 +684,40 @@ class Store:
     @contextmanager
     def _removing(self, last: Place) -> Iterator[sqlite3.Connection]:
         with self._changing(self._state._replace(extent=self.extent.removed(last.log_index))) as connection:
+            removal = self._removal(last.log_index)
             yield connection
+            removal.write(connection, self.terms)  # Into the pages that have become free.
+            if last.log_index < self.extent.removed_up_to:  # These items have come a second time.
+                self._trimmed_symbols = None
+            elif self._trimmed_symbols is not None:
+                self._trimmed_symbols.update(symbol for symbol, _ in removal.days)
             self._delete_candles(last.timestamp)
 
+    def _removal(self, index: int) -> remains.Removal:
+        """Counts the entries up to `index` that have not been removed yet."""
+        connection, after = self._connection, self.extent.removed_up_to
+        removal = remains.Removal(self.extent, max(after, index))
+        sql = "SELECT items, item_count FROM blocks WHERE last_index > ? ORDER BY last_index, number"
+        with closing(connection.execute(sql, (after,))) as rows:
+            try:
+                for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
+                    begin, end = (bisect_right(items, at, key=log_index_of) for at in (after, index))
+                    removal.add(items[begin:end])
+                    if end < len(items):
+                        break
+            except msgspec.DecodeError:  # A damaged block that goes anyway must not cost the whole file.
+                removal.is_whole, self._trimmed_symbols = False, None
+        return removal
+
     def _delete_candles(self, time: int) -> None:
-        ended = [(symbol, length, time - length) for symbol in self._symbols() for length in KEPT]
-        self._connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start <= ?", ended)
+        """All trades before `time` have been removed."""
+        symbols = self._symbols() if self._trimmed_symbols is None else self._trimmed_symbols
+        begun = "FROM candles WHERE symbol = ? AND length = ? AND start <= ?"
+        self._trimmed_symbols = set()
+        for symbol in symbols:
+            if self._connection.execute(f"SELECT 1 {begun} LIMIT 1", (symbol, KEPT[-1], time)).fetchone():
+                self._trimmed_symbols.add(symbol)
+                self._connection.executemany(f"DELETE {begun}", [(symbol, length, time - length) for length in KEPT])
 
     def _delete_block(self, number: int) -> None:
         if number <= LAST_LARGE_BLOCK:
@@ -663,8 +728,7 @@ class Store:
     # Room.
 
     def size_bytes(self) -> int:
-        """What the history takes of the file. The rest is free for what comes."""
-        return self.file_bytes() - self.spare_pages() * self.page_bytes
+        return size_of(self._connection)
 
     def fresh_bytes(self) -> int:
         (size,) = self._connection.execute("SELECT total(length(items)) FROM fresh").fetchone()

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.questions import Question
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.selection import items_of
@@ -30,10 +31,15 @@ def answer_of(reader: Reader, question: Question) -> object:
             return end.value
 
 
+def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGroups:
+    return look_up_terms(symbols, state().exchange.instruments, state().exchange.assets)
+
+
 class MemoryHistory:
     """Stands where a node has its HistoryKeeper. It opens its store when that is first needed."""
 
     fault: str | None = None
+    used_ratio = 0.0
 
     def __init__(
         self,
@@ -82,6 +88,7 @@ class MemoryHistory:
     def _caught_up(self) -> Store:
         if self._store is None:
             self._store = self._open_store()
+            self._store.terms = TermsCache(partial(_terms_in, self._state))
         if self._index is not None and self._index > self._store.index:
             self._store.add(self._index, self._items)
             self._store.pack()

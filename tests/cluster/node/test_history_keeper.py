@@ -23,14 +23,16 @@ from raftbook.cluster.node.service import NodeService
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event
-from raftbook.records.history.questions import Candles, Find, FindCandles, Page
-from raftbook.records.history.worker.messages import Ask, Forget, Frames, Settings, decode_from_node, frame
+from raftbook.records.history.money.sums import fees_in
+from raftbook.records.history.questions import Candles, Find, FindCandles, FindFees, Page, Totals
+from raftbook.records.history.worker.messages import Ask, Forget, Found, Frames, Settings, decode_from_node, frame
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.codes import ORDER_REPLACED
 from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder
 from raftbook.vocabulary.event_bytes import of_kind
-from raftbook.vocabulary.types import DAY_NS, Number
+from raftbook.vocabulary.types import DAY_NS, Number, fine_units
+from tests.engine.script_commands import parse_command
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order, sell
 from tests.support.server import serve
@@ -82,6 +84,23 @@ async def test_a_restart_from_a_snapshot_changes_no_answer(tmp_path):
         assert await fills(service) == before
         await trade(service, 41, 1)
         assert len((await fills(service)).answers) == 82
+
+
+async def test_the_process_asks_once_for_the_terms_that_it_needs_and_a_start_walks_no_ended_books(tmp_path):
+    units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=200 taker=1"
+    lines = ["asset USD decimals=2", "a deposits 500 USD ref=r", "b deposits 500 USD ref=r"]
+    lines += [f"instrument P{number} {units}" for number in range(50)]
+    lines += ["a buy 1 P7 @ 100 id=a", "b sell 1 P7 @ 100 id=b"]
+    lines += [line for number in range(50) for line in (f"status P{number} halted", f"settle P{number} 1")]
+    async with market(tmp_path) as service:
+        await service.submissions.submit([*map(parse_command, lines)], wait_s=5)
+        await trade(service, 1, 1)
+        keeper, catalog = service.history, service.state.exchange.catalog
+        visits = catalog.ended_visits
+        for _ in range(2):
+            assert fees_in((await keeper.ask(FindFees(), Totals, timeout_s=60)).row) == {"USD": fine_units(1, 0)}
+        keeper._compare(Found(service.state.index + 100, b"", 0))
+        assert catalog.ended_visits == visits + 1
 
 
 async def test_a_killed_process_is_started_again_and_misses_nothing(tmp_path, monkeypatch):

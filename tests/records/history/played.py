@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.engine.exchange import Exchange
+from raftbook.records.history.money.terms import TermsCache, look_up_terms
 from raftbook.records.history.selection import items_of
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.commands import Entry, Run
@@ -53,6 +54,10 @@ class Played:
     @property
     def time(self) -> int:
         return self.exchange.time
+
+    @property
+    def terms(self) -> TermsCache:
+        return TermsCache(lambda symbols: look_up_terms(symbols, self.exchange.instruments, self.exchange.assets))
 
     def items(self, up_to: int | None = None, *, after: int = 0) -> list[bytes]:
         told = [self.told[index] for index in range(after + 1, (up_to or self.index) + 1)]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.worker.messages import Answered, Ask, Frames, Settings, Told, decode_from_history, frame
 from raftbook.records.history.worker.process import HistoryProcess
 
@@ -64,7 +65,7 @@ class Node:
 def history(folder, *, most_bytes=1 << 30, room_bytes=0, keep_days=0):
     own, other = socket.socketpair()
     settings = Settings(str(folder), False, most_bytes, room_bytes, keep_days)
-    thread = threading.Thread(target=HistoryProcess(other, settings, os.getppid()).run)
+    thread = threading.Thread(target=HistoryProcess(other, settings, os.getppid(), TermsCache()).run)
     thread.start()
     own.settimeout(20)
     try:

@@ -13,7 +13,8 @@ from raftbook.records.history import ledger, sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.records.history.money.sums import COLLECTED, Sums
+from raftbook.records.history.money.sums import fees_in
+from raftbook.records.history.money.terms import TermsCache, look_up_terms
 from raftbook.records.history.questions import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
@@ -40,7 +41,7 @@ def deep_tree(monkeypatch):
 
 def holdings_of(played: Played, account: str, index: int) -> Holdings:
     balances = [one for one in played.balances[index] if one.account == account]
-    return Holdings(index, balances, played.exchange.instruments, played.exchange.assets)
+    return Holdings(index, balances, account in played.exchange.catalog.fee_accounts, played.exchange.assets)
 
 
 def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[Line]:
@@ -56,7 +57,7 @@ def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=1
 
 def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
     """The lines of a whole history. After each entry, they add up to the balances of the exchange."""
-    with closing(Store(path, is_durable=False)) as store:
+    with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         store.add(played.index, played.items())
         ledgers = {name: lines_of(store, name, holdings_of(played, name, played.index)) for name in ACCOUNTS}
     waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line.place)
@@ -76,7 +77,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
     """A file after a random life."""
     if earlier := numbers.choice((0, 0, 30, 90)):
         write_earlier_file(path, played.items(earlier), earlier, items_per_block=20)
-    store = Store(path, is_durable=False)
+    store = Store(path, is_durable=False, terms=played.terms)
     steps = ("add", "add", "add", "pack", "pack", "convert", "convert", "reopen", "cut", "cut", *losses)
     for step in ("add", *numbers.choices(steps, k=8), "add"):
         size = numbers.randint(1, 60)
@@ -92,7 +93,8 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
             store.convert()
         elif step == "reopen":
             store.close()
-            store = Store(path, is_durable=False)
+            # Without terms, its sections stay as those of earlier releases.
+            store = Store(path, is_durable=False, terms=played.terms if size % 2 else None)
         elif step == "cut":
             store.cut(max(store.extent.removed_up_to, store.index - size))
         elif step == "remove":
@@ -100,6 +102,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
         elif step == "expire":
             while store.remove_before(played.told[size].timestamp):
                 pass
+    store.terms = played.terms
     return store
 
 
@@ -172,9 +175,7 @@ def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_p
             assert (row is None) == (store.extent.complete_from > 0 or not store.is_converted)
         outcomes.add(row is None)
         if row is not None:
-            sums = Sums()
-            sums.add_row(COLLECTED, row)
-            fees = sums.fees(played.exchange.instruments, played.exchange.assets)
+            fees = Counter(fees_in(row))
             for asset in ASSETS:
                 assert fees[asset] == sum(
                     fine_units(*one.change.amount) for one in collected if one.change.asset == asset
@@ -187,7 +188,7 @@ def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
     played = money_market()
     items = played.items(20)
     deposit = of_kind(items, TRANSFERRED)[0]
-    with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False, terms=played.terms)) as store:
         store.add(20, [deposit, *items])
         lines = lines_of(store, "alice", holdings_of(played, "alice", 20))
     assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
@@ -197,7 +198,7 @@ def test_far_from_both_ends_of_an_unconverted_file_there_is_no_balance(tmp_path,
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=20)
-    with closing(Store(path, is_durable=False)) as store:
+    with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         before = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
         while not store.is_converted:
             store.convert()
@@ -214,13 +215,15 @@ def test_a_line_has_the_decimals_that_its_asset_had_then(tmp_path):
         for index, (op, amount) in enumerate(moves, 1)
     ]
     most = Number(MAX_INTEGER, 0)
-    holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], {}, {"X": AssetRecord("X", 0)})
+    holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], False, {"X": AssetRecord("X", 0)})
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(3, items)
         assert [line.balance for line in lines_of(store, "a", holdings)] == [(15, 1), (0, 1), most]
 
 
 # --- Work -------------------------------------------------------------------------------------------------------------
+
+WHOLE = {name: AssetRecord(name, 0) for name in ("USD", "ACME", "BETA")}
 
 
 def long_history(path, trade_count: int) -> Store:
@@ -231,19 +234,19 @@ def long_history(path, trade_count: int) -> Store:
         sides = (1, "m", "other", 2, "t", "busy", Side.BUY, False, (1, 0), (fee, 0), "USD", symbol)
         items.append((TRADE, symbol, number, *place, number, 10, 5, *sides))
         items.append((TRANSFERRED, *place, TransferType.DEPOSIT, "busy", "USD", (50, 0), "r", None, False))
-    store = Store(path, is_durable=False)
+    backed = {"quote_asset": "USD", "fee_account": "fees", "fee_asset": FeeAsset.RECEIVED}
+    instruments = {name: Instrument(name, 0, 0, 1, 1, base_asset=name, **backed) for name in ("ACME", "BETA")}
+    store = Store(path, is_durable=False, terms=TermsCache(lambda names: look_up_terms(names, instruments, WHOLE)))
     store.add(trade_count, [*map(encode_plain, items)])
     pack(store)
     return store
 
 
 def long_questions(trade_count: int) -> list[FindLedger | FindFees]:
-    backed = {"quote_asset": "USD", "fee_account": "fees", "fee_asset": FeeAsset.RECEIVED}
-    instruments = {name: Instrument(name, 0, 0, 1, 1, base_asset=name, **backed) for name in ("ACME", "BETA")}
-    holdings = Holdings(trade_count, [], instruments, {name: AssetRecord(name, 0) for name in ("USD", *instruments)})
+    holdings = {name: Holdings(trade_count, [], name == "fees", WHOLE) for name in ("busy", "fees", "nobody")}
     pages = [
-        FindLedger(account, asset, holdings, Find("transfers", 3, newest_first=newest_first, **period))
-        for account in ("busy", "fees", "nobody")
+        FindLedger(account, asset, holdings[account], Find("transfers", 3, newest_first=newest_first, **period))
+        for account in holdings
         for asset in (None, "ACME", "BETA")
         for newest_first in (False, True)
         for period in ({}, {"from_time": START_NS + trade_count // 2}, {"to_time": START_NS + trade_count // 2})

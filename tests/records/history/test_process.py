@@ -497,5 +497,5 @@ def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypa
             page = node.ask(Find("trades", 100_000), Page)
             kept = [encode_event(trade) for trade in played.trades if trade.timestamp >= oldest]
             assert [answer.item for answer in page.answers] == kept
-        assert node.ask(FindCandles("ACME", "1d", 10), Candles).candles == []
+        assert node.ask(FindCandles("ACME", "1h", 10), Candles).candles == []
         assert not node.ask(FindExtent(), Extent).gaps

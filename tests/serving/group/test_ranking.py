@@ -25,7 +25,7 @@ def trade(symbol, buyer, seller, quantity, price):
     return {**order, "account": seller, "side": "sell"}, {**order, "account": buyer, "side": "buy"}
 
 
-async def test_value_and_profit_are_known_or_said_to_be_unknown(monkeypatch):
+async def test_value_and_profit_are_known_or_said_to_be_unknown():
     venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
 
     async def after(*commands):
@@ -62,12 +62,13 @@ async def test_value_and_profit_are_known_or_said_to_be_unknown(monkeypatch):
         *trade("RAIN", "ben", "ann", "1", "0.5"),
     ) == ([(1, "ben", "104.60", "4.60", []), (2, "ann", "700.40", "0.40", []), (3, "cy", "195.00", "-5.00", [])], "")
 
-    ask = venue.service.history.ask
+    store = venue.service.history.store
+    before = await after({"op": "cancel_all", "account": "nobody"})
+    while store.remove_before(venue.service.log_time_now + 1):
+        pass
+    assert await after({"op": "cancel_all", "account": "nobody"}) == before
 
-    async def with_a_gap(*arguments, **named):
-        return msgspec.structs.replace(await ask(*arguments, **named), complete_from=7)
-
-    monkeypatch.setattr(venue.service.history, "ask", with_a_gap)
+    store.skip(store.index + 1)
     rows, warnings = await after({"op": "add_asset", "asset": "EUR", "decimals": 2})
     assert [row[3] for row in rows] == [None] * 3
     assert "profits are unknown" in warnings

@@ -1,17 +1,13 @@
-"""What a trade, a transfer, a payout or an adjustment moves. It follows from the event, without the engine. Pure.
-
-The assets and the fee account of an instrument never change, nor do the decimals of its assets. So today's instruments
-and assets explain every earlier trade.
-"""
+"""What a trade, a transfer, a payout or an adjustment moves. It follows from the event and the terms. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from raftbook.records.history.money.terms import MoneyTerms
 from raftbook.vocabulary.events import MovementEvent, PositionEvent, Trade, TransferEvent
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import POWERS_OF_TEN, Cause, FeeAsset, Number, Side, TransferType
+from raftbook.vocabulary.types import POWERS_OF_TEN, Cause, Number, Side, TransferType
 
 TRADE: Final = "trade"
 FEE: Final = "fee"
@@ -39,32 +35,27 @@ def is_collected(change: Change) -> bool:
     return change.cause in _OF_FEES and change.order_id is None
 
 
-def buyers_fee_asset(instrument: Instrument) -> str | None:
-    """Sellers always pay in the quote asset."""
-    return instrument.base_asset if instrument.fee_asset is FeeAsset.RECEIVED else instrument.quote_asset
-
-
-def fee_of(trade: Trade, instrument: Instrument, *, is_taker: bool) -> tuple[Number, str] | None:
+def fee_of(trade: Trade, instrument: Instrument | MoneyTerms, *, is_taker: bool) -> tuple[Number, str] | None:
     """The fee of one side, and its asset. None if the trade was not backed by money."""
     fee, asset = (trade.taker_fee, trade.taker_fee_asset) if is_taker else (trade.maker_fee, trade.maker_fee_asset)
     asset = asset or instrument.quote_asset
     return None if fee is None or asset is None else (fee, asset)
 
 
-def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[Change]:
+def changes_by_trade(trade: Trade, instrument: MoneyTerms) -> list[Change]:
     """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out.
 
     In a contract, each side first pays its stake into the collateral, less what it gets back. The buyer comes first.
     """
     base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
     taker_fee, maker_fee = fee_of(trade, instrument, is_taker=True), fee_of(trade, instrument, is_taker=False)
-    if quote is None or fee_account is None or taker_fee is None or maker_fee is None:
+    if taker_fee is None or maker_fee is None:
         return []
     taker, maker = (trade.taker_account, trade.taker_order_id), (trade.maker_account, trade.maker_order_id)
     buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
     quantity = Number(trade.quantity, instrument.quantity_decimals)
     cost = Number(trade.price * trade.quantity, instrument.price_decimals + instrument.quantity_decimals)
-    changes = _stakes(trade, instrument, assets[quote]) if base is None else []
+    changes = _stakes(trade, instrument) if base is None else []
     exchanged = (
         () if base is None else ((TRADE, seller, buyer, (quantity, base)), (TRADE, buyer, seller, (cost, quote)))
     )
@@ -73,7 +64,7 @@ def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, 
         (FEE, taker, (fee_account, None), taker_fee),
         (FEE, maker, (fee_account, None), maker_fee),
     ):
-        decimals = assets[asset].decimals
+        decimals = instrument.decimals_of(asset)
         units = amount.to_units(decimals)
         assert units is not None, "no amount has more decimals than its asset"
         if units:
@@ -82,7 +73,8 @@ def changes_by_trade(trade: Trade, instrument: Instrument, assets: Mapping[str, 
     return changes
 
 
-def _stakes(trade: Trade, instrument: Instrument, quote: AssetRecord) -> list[Change]:
+def _stakes(trade: Trade, instrument: MoneyTerms) -> list[Change]:
+    quote = AssetRecord(instrument.quote_asset, instrument.quote_decimals)
     taker = trade.taker_account, trade.taker_order_id, trade.taker_closed_quantity
     maker = trade.maker_account, trade.maker_order_id, trade.maker_closed_quantity
     buyer, seller = (taker, maker) if trade.taker_side is Side.BUY else (maker, taker)
@@ -94,7 +86,7 @@ def _stakes(trade: Trade, instrument: Instrument, quote: AssetRecord) -> list[Ch
     return changes
 
 
-def amount_of(notional: int, instrument: Instrument, quote: AssetRecord) -> int:
+def amount_of(notional: int, instrument: Instrument | MoneyTerms, quote: AssetRecord) -> int:
     """In units of the quote asset. It is exact, since a tick times a lot is a whole number of them."""
     notional_decimals = instrument.price_decimals + instrument.quantity_decimals
     return notional * POWERS_OF_TEN[quote.decimals] // POWERS_OF_TEN[notional_decimals]

@@ -1,37 +1,40 @@
 # Compiled with mypyc.
 """What many trades, transfers, payouts and adjustments have moved together, by account. Pure.
 
-A trade does not name its assets or its fee account, and the history has no instruments. So trades are added up by
-symbol, and `in_assets` turns the sums into amounts when somebody asks. The *row* of an account has:
+A trade does not name its assets or its fee account. So trades are first added up by symbol, and `fold` turns these
+sums into amounts of assets. The *row* of an account has:
 
 | key | what the account got; negative if it paid |
 |---|---|
 | a symbol | quantity, notional, fees of buyers, fees of sellers |
 | a contract | the same, and how many widths: one for each unit that it closed, less one for each that it sold |
-| `=` and an asset | the amount of its transfers, payouts and adjustments, in fine units |
+| `=` and an asset | the amount of its transfers, payouts, adjustments and folded trades, in fine units |
 
-The row COLLECTED has the fees of each symbol, as its fee account got them. Under `=` and an asset, it has what
-corrections took back of them. Amounts are in fine units, since an asset can get other decimals.
+The row COLLECTED has the fees of each symbol, as its fee account got them. Under `=` and an asset, it has the folded
+fees, less what corrections took back. Amounts are in fine units, since an asset can get other decimals.
+
+The row CAME_IN has what deposits, withdrawals and transfers have moved. Its keys are an account, `=` and an asset.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from raftbook.records.history.money.movements import Change, buyers_fee_asset, is_collected
+from raftbook.records.history.money.movements import Change, changes_by_transfer, is_collected
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.types import fine_units
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from raftbook.vocabulary.records import AssetRecord, Instrument
+    from raftbook.records.history.money.terms import MoneyTerms
+    from raftbook.vocabulary.events import TransferEvent
 
 COLLECTED: Final = "%"
-"""No account has this name."""
+CAME_IN: Final = ">"
+"""No account has either name."""
 _OF_ASSET: Final = "="
 
 # JSON, since sums may be beyond 64 bits.
@@ -62,8 +65,16 @@ class Sums:
         """Those of a transfer, a payout or an adjustment."""
         for change in changes:
             for name in [change.account, COLLECTED] if is_collected(change) else [change.account]:
-                entry = self._entry(name, _OF_ASSET + change.asset, 1)
-                entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
+                self.add_amount(name, change.asset, fine_units(change.amount.mantissa, change.amount.decimals))
+
+    def add_amount(self, account: str, asset: str, amount: int) -> None:
+        entry = self._entry(account, _OF_ASSET + asset, 1)
+        entry[0] += amount
+
+    def add_came_in(self, transfer: TransferEvent) -> None:
+        for change in changes_by_transfer(transfer):
+            entry = self._entry(CAME_IN, change.account + _OF_ASSET + change.asset, 1)
+            entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
 
     def add_row(self, account: str, row: bytes) -> None:
         """`row` is from `row_of`."""
@@ -84,48 +95,60 @@ class Sums:
             entry = row[key] = [0] * length
         return entry
 
-    def in_assets(
-        self, account: str, instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]
-    ) -> dict[str, int]:
-        """What the account got, in fine units by asset. Only the trades of these instruments count."""
-        got: Counter[str] = Counter()
-        for name in (account, COLLECTED):
-            for key, values in self.rows.get(name, {}).items():
-                instrument = instruments.get(key)
-                if key.startswith(_OF_ASSET) and name == account:
-                    got[key[1:]] += values[0]
-                elif instrument is not None and account in (name, instrument.fee_account):
-                    for asset, amount in _amounts(values, instrument, assets):
-                        got[asset] += amount
-        return dict(got)
+    def symbols(self, account: str) -> list[str]:
+        """The symbols of this row that are not folded."""
+        return [key for key in self.rows.get(account, {}) if _OF_ASSET not in key]
 
-    def fees(self, instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]) -> Counter[str]:
-        """What all fee accounts collected, less what they paid back, in fine units by asset."""
-        got: Counter[str] = Counter()
-        for key, values in self.rows.get(COLLECTED, {}).items():
-            if key.startswith(_OF_ASSET):
-                got[key[1:]] += values[0]
-            else:
-                for asset, amount in _amounts(values, instruments[key], assets):
-                    got[asset] += amount
-        return got
+    def fold(self, known: Mapping[str, MoneyTerms]) -> None:
+        """Turn the sums of the `known` symbols into amounts. Each fee account gets its fees."""
+        for account in list(self.rows):
+            row = self.rows[account]
+            alike: dict[MoneyTerms, list[int]] = {}
+            for symbol in [key for key in row if key in known]:
+                values = row.pop(symbol)
+                total = alike.setdefault(known[symbol], values)
+                if total is not values:
+                    for place, value in enumerate(values):
+                        total[place] += value
+            for terms, total in alike.items():
+                for asset, amount in _amounts(total, terms):
+                    self.add_amount(account, asset, amount)
+                    if account == COLLECTED and amount:
+                        self.add_amount(terms.fee_account, asset, amount)
+
+    def amounts(self, account: str) -> dict[str, int]:
+        """What the account got, in fine units by asset. Its row must be folded."""
+        assert not self.symbols(account), "the node knows the terms of every trade with money"
+        return {key[1:]: values[0] for key, values in self.rows.get(account, {}).items()}
 
 
-def _amounts(values: list[int], instrument: Instrument, assets: Mapping[str, AssetRecord]) -> list[tuple[str, int]]:
-    base, quote, of_buyers = instrument.base_asset, instrument.quote_asset, buyers_fee_asset(instrument)
-    if quote is None or of_buyers is None:
-        return []
-    notional_decimals = instrument.quantity_decimals + instrument.price_decimals
+def _amounts(values: list[int], terms: MoneyTerms) -> list[tuple[str, int]]:
+    base, quote, of_buyers = terms.base_asset, terms.quote_asset, terms.buyers_fee_asset
+    notional_decimals = terms.quantity_decimals + terms.price_decimals
     if base is None:
-        received = quote, fine_units(values[4] * instrument.width, notional_decimals)
+        received = quote, fine_units(values[4] * terms.width, notional_decimals)
     else:
-        received = base, fine_units(values[0], instrument.quantity_decimals)
+        received = base, fine_units(values[0], terms.quantity_decimals)
     return [
         received,
         (quote, fine_units(values[1], notional_decimals)),
-        (of_buyers, fine_units(values[2], assets[of_buyers].decimals)),
-        (quote, fine_units(values[3], assets[quote].decimals)),
+        (of_buyers, fine_units(values[2], terms.decimals_of(of_buyers))),
+        (quote, fine_units(values[3], terms.quote_decimals)),
     ]
+
+
+def fees_in(row: bytes) -> dict[str, int]:
+    """Reads a folded row COLLECTED: fine units by asset."""
+    return {key[1:]: values[0] for key, values in _decode(row).items()}
+
+
+def came_in_by_account(row: bytes) -> dict[str, dict[str, int]]:
+    """Reads the row CAME_IN: fine units by account and asset."""
+    found: dict[str, dict[str, int]] = {}
+    for key, values in _decode(row).items():
+        account, _, asset = key.partition(_OF_ASSET)
+        found.setdefault(account, {})[asset] = values[0]
+    return found
 
 
 def added_rows(rows: Iterable[bytes]) -> bytes:

@@ -7,6 +7,7 @@ from raftbook.records.history.questions import (
     FindAcceptances,
     FindAggregates,
     FindBalances,
+    FindCameIn,
     FindCandles,
     FindChanges,
     FindChecksum,
@@ -17,6 +18,7 @@ from raftbook.records.history.questions import (
     FindItems,
     FindLastTrades,
     FindLedger,
+    FindRoom,
     FindStretch,
     FindWindows,
     Question,
@@ -24,9 +26,11 @@ from raftbook.records.history.questions import (
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
 from raftbook.records.history.search.orders import find_acceptances, find_changes, find_ends, find_last_trades
-from raftbook.records.history.search.pages import find_balances, find_fees, find_ledger, find_page
+from raftbook.records.history.search.pages import find_balances, find_ledger, find_page
+from raftbook.records.history.search.room import find_room
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.search.stretches import find_stretch
+from raftbook.records.history.search.totals import find_came_in, find_fees
 from raftbook.records.history.store import Reader
 
 
@@ -41,6 +45,10 @@ def answer(reader: Reader, question: Question) -> Steps[object]:
             steps = find_balances(reader, question)
         case FindFees():
             steps = find_fees(reader)
+        case FindCameIn():
+            steps = find_came_in(reader, question)
+        case FindRoom():
+            steps = find_room(reader, question)
         case FindCandles():
             steps = find_candles(reader, question)
         case FindWindows():

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterable, Iterator
 from functools import reduce
-from itertools import chain, islice
-from sqlite3 import Connection
+from itertools import chain, groupby, islice
+from operator import attrgetter
 from typing import Final, TypeVar
 
 import msgspec
@@ -24,6 +25,7 @@ from raftbook.market_data.candles import (
     of_length,
 )
 from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.candle_rows import candle_from
 from raftbook.records.history.items import place_of
 from raftbook.records.history.questions import (
     LAST_MIDNIGHT,
@@ -37,10 +39,11 @@ from raftbook.records.history.questions import (
     FindWindows,
     Windows,
 )
+from raftbook.records.history.remains import REMOVED_DAYS_BETWEEN, are_whole
 from raftbook.records.history.search.filters import trades_in
 from raftbook.records.history.search.pages import find_page
 from raftbook.records.history.search.scan import Steps, pieces_for
-from raftbook.records.history.store import CANDLES_BETWEEN, Reader, candle_from, read_block, read_fresh
+from raftbook.records.history.store import CANDLES_BETWEEN, Reader, read_block, read_fresh
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 from raftbook.vocabulary.events import Trade
@@ -48,6 +51,7 @@ from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
 _T = TypeVar("_T")
 _MINUTE, _DAY = CANDLE_INTERVALS["1m"], CANDLE_INTERVALS["1d"]
+_START: Final = attrgetter("start")
 _CANDLES_AT_ONCE: Final = 20
 
 
@@ -95,20 +99,36 @@ def find_aggregates(reader: Reader, question: FindAggregates) -> Steps[Aggregate
 
 
 class _Stored:
-    """The candles of blocks, and of what is in no block yet."""
+    """The candles of blocks, of what is in no block yet, and of the days that were removed."""
 
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-        self._fresh = minutes_of(map(decode_trade, of_kind(read_fresh(connection), TRADE)))
+    def __init__(self, reader: Reader) -> None:
+        self._connection, self._removed_up_to = reader.connection, reader.extent.removed_up_to
+        self._fresh = minutes_of(map(decode_trade, of_kind(read_fresh(reader.connection), TRADE)))
+        self.has_whole_days = True
+        """False once a day was read that may lack removed trades."""
 
     def parts(
         self, symbol: str, length: int, first: int, before: int, *, newest_first: bool = False
     ) -> Iterator[Candle]:
         """The kept candles that begin from `first` on and before `before`. The newest may come in two parts."""
         fresh = [candle for candle in of_length(self._fresh.get(symbol, ()), length) if first <= candle.start < before]
-        sql = f"{CANDLES_BETWEEN} {'DESC' if newest_first else 'ASC'}"
+        order = "DESC" if newest_first else "ASC"
+        sql = f"{CANDLES_BETWEEN} {order}"
         stored = map(candle_from, self._connection.execute(sql, (symbol, length, first, before)))
-        return chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
+        kept = chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
+        if length != DAY_NS:
+            return kept
+        rows = self._connection.execute(f"{REMOVED_DAYS_BETWEEN} {order}", (symbol, first, before, self._removed_up_to))
+        days = in_intervals(kept, _DAY, newest_first=newest_first)
+        both = heapq.merge(map(candle_from, rows), days, key=_START, reverse=newest_first)
+        return (reduce(self._partly_removed, day) for _, day in groupby(both, _START))
+
+    def _partly_removed(self, removed: Candle, kept: Candle) -> Candle:
+        """The kept candle of a day still counts its removed trades, unless a cut has made it again."""
+        if 0 < removed.last_trade_id < kept.first_trade_id:
+            return joined(removed, kept)
+        self.has_whole_days &= kept.first_trade_id == removed.first_trade_id
+        return kept
 
     def whole(self, symbol: str, first: int, before: int) -> Candle | None:
         """One candle for these whole minutes."""
@@ -149,7 +169,8 @@ def find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
             "trades", question.limit, symbol=question.symbol, from_time=first, to_time=before, newest_first=newest_first
         )
         return Candles(known_from, (yield from _sums(reader, trades, _seconds_of, _joined_seconds)))
-    candles = _Stored(reader.connection).candles(question.symbol, interval, first, before, newest_first=newest_first)
+    stored = _Stored(reader)
+    candles = stored.candles(question.symbol, interval, first, before, newest_first=newest_first)
     found: list[Candle] = []
     for candle in islice(candles, question.limit):
         found.append(candle)
@@ -157,7 +178,9 @@ def find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
             yield
     if newest_first:
         found.reverse()
-    return Candles(known_from, found)
+    is_of_days = interval.part == DAY_NS and not interval.offset % DAY_NS and stored.has_whole_days
+    is_whole = is_of_days and not reader.extent.gaps and are_whole(reader.connection, reader.extent)
+    return Candles(0 if is_whole else known_from, found)
 
 
 def _seconds_of(trades: Iterable[Trade]) -> list[Candle]:
@@ -183,7 +206,7 @@ def _known_from(reader: Reader) -> int:
 
 def find_days(reader: Reader, question: FindDays) -> Steps[Days]:
     """The 24 hours end with the present minute."""
-    stored, begin = _Stored(reader.connection), _MINUTE.end_of(question.time) - DAY_NS
+    stored, begin = _Stored(reader), _MINUTE.end_of(question.time) - DAY_NS
     days = {}
     for symbol in question.symbols:
         recent = stored.whole(symbol, begin, LAST_MIDNIGHT)
@@ -193,7 +216,7 @@ def find_days(reader: Reader, question: FindDays) -> Steps[Days]:
 
 
 def find_windows(reader: Reader, question: FindWindows) -> Steps[Windows]:
-    stored, first, before = _Stored(reader.connection), question.from_time, question.to_time
+    stored, first, before = _Stored(reader), question.from_time, question.to_time
     windows = {}
     for symbol in question.symbols:
         window = stored.whole(symbol, first, before)

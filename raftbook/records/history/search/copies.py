@@ -11,7 +11,7 @@ from typing import Final
 from isal.isal_zlib import crc32
 
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import Place, place_of
+from raftbook.records.history.items import Place, log_index_of, place_of
 from raftbook.records.history.questions import Checksum, Find, FindChecksum, FindItems, Items
 from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.store import Reader, compress, decompress, inflate, read_fresh
@@ -29,12 +29,8 @@ def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
     first = block_range(connection, Find("trades", 0, cursor=(after + 1, 0))).first
     rows = connection.execute("SELECT items, item_count FROM blocks WHERE number >= ? ORDER BY number", (first,))
     for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
-        if rest := items[bisect_right(items, after, key=_index_of) :]:
+        if rest := items[bisect_right(items, after, key=log_index_of) :]:
             yield rest
-
-
-def _index_of(item: bytes) -> int:
-    return place_of(item).log_index
 
 
 def first_place_after(reader: Reader, after: int) -> Place | None:
@@ -49,11 +45,11 @@ def page_of_items(
     most = most or PAGE_ITEMS
     found: list[bytes] = []
     for items in _pieces_after(reader.connection, after):
-        end = bisect_right(items, up_to, key=_index_of)
+        end = bisect_right(items, up_to, key=log_index_of)
         found += items[offset:end]
         offset = max(0, offset - end)
         if len(found) > most:
-            return max(after, min(up_to, _index_of(found[most]) - 1)), found[:most]
+            return max(after, min(up_to, log_index_of(found[most]) - 1)), found[:most]
         if end < len(items):
             break
         yield
@@ -88,9 +84,9 @@ def find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
             begins_at = last_index
         else:
             items = split_events(raw, item_count)
-            inside = [item for item in items if question.after < _index_of(item) <= through]
+            inside = [item for item in items if question.after < log_index_of(item) <= through]
             count, value = count + len(inside), crc32(b"".join(inside), value)
-            begins_at = _index_of(items[-1])
+            begins_at = log_index_of(items[-1])
         if begins_at > through:
             break
         yield

@@ -1,15 +1,14 @@
-"""Finds pages of items and of ledger lines, and sums of money."""
+"""Finds pages of items and of ledger lines, and balances."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
-from raftbook.records.history.ledger import Ledger, Line, collected_fees
+from raftbook.records.history.ledger import Ledger, Line
 from raftbook.records.history.questions import (
     Balances,
     Cursor,
-    Fees,
     Find,
     FindBalances,
     FindLedger,
@@ -54,10 +53,6 @@ def find_balances(reader: Reader, question: FindBalances) -> Steps[Balances]:
     block = block_range(reader.connection, Find("transfers", 1, from_time=question.before)).first
     ledger = Ledger(reader, question.account, None, question.holdings)
     return Balances((yield from ledger.balances_before(question.before, block)))
-
-
-def find_fees(reader: Reader) -> Steps[Fees]:
-    return Fees((yield from collected_fees(reader)))
 
 
 def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tuple[list[_PlacedT], Cursor | None]]:

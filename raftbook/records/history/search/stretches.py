@@ -44,9 +44,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
         else:
             found[what] = [FoundItem(item, note) for _, item, note in placed]
         yield
-    lines = lines_in(
-        items, question.instruments, question.assets, lambda change: accounts is None or change.account in accounts
-    )
+    lines = lines_in(items, reader.terms, lambda change: accounts is None or change.account in accounts)
     if not items:
         return Stretch(max(cursor, question.cursor), question.last)
     last = place_of(items[-1])

@@ -6,13 +6,16 @@ import shutil
 from typing import Final, NamedTuple
 
 from raftbook.records.history.conversion import ADDED_PAGES
-from raftbook.records.history.store import CHECKPOINT_BYTES, Store
+from raftbook.records.history.store import (
+    CHECKPOINT_BYTES,
+    MOST_WRITE_AHEAD_BYTES,
+    WRITE_AHEAD_SHARE,
+    Store,
+    write_ahead_bytes,
+)
 from raftbook.records.history.worker.messages import Settings
 from raftbook.vocabulary.types import DAY_NS
 
-_MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
-_WRITE_AHEAD_SHARE: Final = 4
-"""The write-ahead file gets at most a quarter of the room."""
 _SPARE_PAGES: Final = 256
 """If the disk is full, this many pages of the file are kept free for new items."""
 _PAGES_AT_ONCE: Final = 256
@@ -36,7 +39,7 @@ class Limits:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self.write_ahead_bytes = min(_MOST_WRITE_AHEAD_BYTES, settings.most_bytes // _WRITE_AHEAD_SHARE)
+        self.write_ahead_bytes = write_ahead_bytes(settings.most_bytes)
         self.checkpoint_bytes = min(CHECKPOINT_BYTES, self.write_ahead_bytes // 2)
         self._keep_from: int | None = None
         """Everything before this time is to be removed. None if that is done."""
@@ -70,8 +73,8 @@ class Limits:
         """The whole converted file must fit, and leave as much room again for new items."""
         size = store.size_bytes()
         room = 2 * (size + store.growth_bytes() + CONVERSION_STEP_BYTES)
-        write_ahead_bytes = min(_MOST_WRITE_AHEAD_BYTES, room // (_WRITE_AHEAD_SHARE - 1) + 1)
-        return Needs(room + write_ahead_bytes, self._settings.room_bytes + room - size + 2 * self.checkpoint_bytes)
+        ahead_bytes = min(MOST_WRITE_AHEAD_BYTES, room // (WRITE_AHEAD_SHARE - 1) + 1)
+        return Needs(room + ahead_bytes, self._settings.room_bytes + room - size + 2 * self.checkpoint_bytes)
 
     def allows(self, needs: Needs) -> bool:
         settings = self._settings

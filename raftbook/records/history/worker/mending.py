@@ -23,7 +23,7 @@ class Mending:
         self.copy = copy
         self.gap = gap
         """What the copy gets from other nodes. It gets shorter if they stop answering."""
-        copy.skip(source.extent.removed_up_to)
+        copy.inherit(source)
 
     @property
     def is_overtaken(self) -> bool:

@@ -1,6 +1,9 @@
 """What a node and the process of its history say to each other.
 
 A frame is the length of a message, in four bytes, and the message as MessagePack.
+
+On a second socket, the process sends lists of symbols, and waits for their terms (money/terms.py). So these answers
+never wait behind entries. The node passes that socket as the first thing on the first one.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Raw, Struct
 
+from raftbook.records.history.money.terms import TermGroups
 from raftbook.records.history.questions import Items, Question
 from raftbook.records.history.selection import items_of
 
@@ -143,11 +147,13 @@ class Found(Struct, frozen=True, array_like=True, tag=6):
     """The file that was opened ends at `index`. The digest chain was `digest` there; empty if that is not known.
 
     `time` is that of its newest item. The process answers nothing until it knows how much of the file is right.
+    `marks` are the log index and the digest of its latest snapshots.
     """
 
     index: int
     digest: bytes
     time: int
+    marks: tuple[tuple[int, bytes], ...] = ()
 
 
 class Missing(Struct, frozen=True, array_like=True, tag=3):
@@ -175,16 +181,24 @@ class Trouble(Struct, frozen=True, array_like=True, tag=4):
     reason: str
 
 
-FromHistory = Answered | Kept | Synced | Found | Missing | Notice | Trouble
+class Filled(Struct, frozen=True, array_like=True, tag=8):
+    """The history takes this share of the room that its limit gives it."""
+
+    ratio: float
+
+
+FromHistory = Filled | Answered | Kept | Synced | Found | Missing | Notice | Trouble
 
 # --- Frames -----------------------------------------------------------------------------------------------------------
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_from_node: Final = msgspec.msgpack.Decoder(FromNode).decode
 decode_from_history: Final = msgspec.msgpack.Decoder(FromHistory).decode
+decode_symbols: Final = msgspec.msgpack.Decoder(list[str]).decode
+decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
-def frame(message: FromNode | FromHistory) -> bytes:
+def frame(message: FromNode | FromHistory | list[str] | TermGroups) -> bytes:
     body = encode(message)
     return len(body).to_bytes(_LENGTH_BYTES, "big") + body
 

@@ -24,6 +24,7 @@ import sqlite3
 import sys
 import time
 from collections import deque
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -33,6 +34,7 @@ from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
+from raftbook.records.history.money.terms import TermGroups, TermsCache
 from raftbook.records.history.questions import Items
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import Steps
@@ -45,6 +47,7 @@ from raftbook.records.history.worker.messages import (
     Answered,
     Ask,
     Confirmed,
+    Filled,
     Forget,
     Found,
     Frames,
@@ -59,6 +62,7 @@ from raftbook.records.history.worker.messages import (
     Told,
     Trouble,
     decode_from_node,
+    decode_terms,
     encode,
     frame,
 )
@@ -82,6 +86,7 @@ _TIDY_AGAIN_S: Final = 60.0
 """The pause after work on the index has found no room."""
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
+_MARKS_TOLD: Final = 8
 _NICENESS: Final = 10
 """Where processors are scarce, the node has them first."""
 
@@ -98,8 +103,10 @@ class _Search(NamedTuple):
 
 
 class HistoryProcess:
-    def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int) -> None:
+    def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int, terms: TermsCache) -> None:
         self._connection = connection
+        self._terms = terms
+        self._filled = Filled(0.0)
         self._settings = settings
         self._limits = Limits(settings)
         self._path = Path(settings.folder) / HISTORY_NAME
@@ -136,6 +143,8 @@ class HistoryProcess:
                     self._is_busy = self._work()
             except sqlite3.OperationalError as error:
                 self._tell_trouble(f"{error}: {self._path}")
+            except ConnectionError:
+                raise
             except OSError as error:
                 self._tell_trouble(f"{error.strerror}: {self._path}")
             except DamagedFileError:
@@ -254,27 +263,40 @@ class HistoryProcess:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
                 self._remove()
+            else:
+                self._tell_size(self._store)
         if self._store is not None:
             return self._store
         _delete(self._copy_path)
         store = self._open(self._path)
         try:
             last = store.last_place()
+            marks = sorted(mark for mark in store.marks().items() if mark[0] < store.index)[-_MARKS_TOLD:]
             self._file_id = self._path.stat().st_ino
         except BaseException:
             store.close()
             raise
         self._store = store
         if store.index:
-            self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp))
+            self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp, tuple(marks)))
             self._send(self._doubt.found)
         else:
             self._go_on(store)
         return store
 
+    def _tell_size(self, store: Store) -> None:
+        filled = Filled(round(store.size_bytes() / self._limits.database_bytes(store), 3))
+        if filled != self._filled:
+            self._filled = filled
+            self._send(filled)
+
     def _open(self, path: Path, like: Store | None = None) -> Store:
         return Store(
-            path, is_durable=self._settings.is_durable, checkpoint_bytes=self._limits.checkpoint_bytes, like=like
+            path,
+            is_durable=self._settings.is_durable,
+            checkpoint_bytes=self._limits.checkpoint_bytes,
+            like=like,
+            terms=self._terms,
         )
 
     def _close(self) -> None:
@@ -520,6 +542,15 @@ class HistoryProcess:
             search.reader.close()
 
 
+def _ask_for_terms(connection: socket.socket, symbols: list[str]) -> TermGroups:
+    connection.sendall(frame(symbols))
+    frames = Frames()
+    while data := connection.recv(_RECEIVED_BYTES):
+        for body in frames.feed(data):
+            return decode_terms(body)
+    raise ConnectionResetError
+
+
 def _size_of(path: Path | str) -> int:
     try:
         return Path(path).stat().st_size
@@ -560,7 +591,9 @@ def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         end_if_orphaned(node_process_id)
         try:
-            HistoryProcess(connection, settings, node_process_id).run()
+            with socket.socket(fileno=socket.recv_fds(connection, 1, 1)[1][0]) as for_terms:
+                terms = TermsCache(partial(_ask_for_terms, for_terms))
+                HistoryProcess(connection, settings, node_process_id, terms).run()
         except ConnectionError:
             end_if_orphaned(node_process_id)
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cli.common.diagnosis import needs_at
 from raftbook.client import RaftbookClient
+from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import DAY_NS
@@ -91,6 +92,13 @@ async def test_a_history_with_a_gap_is_listed():
             node.cluster_nodes.run()
         await http.get("/v1/history?wait_s=30")  # It first asks the other nodes for what it has missed.
         assert await needs(http) == [("history_gaps", "n1")]
+
+
+@pytest.mark.parametrize("warns", [True, False])
+async def test_a_history_that_is_nearly_full_is_listed_unless_the_operator_accepts_that(warns):
+    history = HistoryConfig(max_bytes=100_000, warn_when_filling=warns)  # The empty tables take more.
+    async with open_market(with_doors(MemoryNode(replace(make_config(*THREE), history=history)))) as http:
+        assert await needs(http) == [("history_filling", node) for node in ("n1", "n2", "n3") if warns]
 
 
 async def test_an_upgrade_is_listed_until_it_is_finished():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, defaultdict
 from collections.abc import Callable
 from typing import Final
 
@@ -17,8 +16,8 @@ from raftbook.queries.accounts import balances_of
 from raftbook.queries.venue import api_keys_of, assets_of, fee_accounts_of, quote_assets_of
 from raftbook.queries.worth import Held, Medians, held_by
 from raftbook.records.history.items import decode_transfer
-from raftbook.records.history.money.movements import changes_by_transfer
-from raftbook.records.history.questions import Find, Page
+from raftbook.records.history.money.sums import came_in_by_account
+from raftbook.records.history.questions import Find, FindCameIn, Page, Totals
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
@@ -33,7 +32,7 @@ from raftbook.serving.group.roster import REFERENCE_PREFIX, Person, Roster, chec
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.events import TransferEvent
-from raftbook.vocabulary.types import Role, TransferType, fine_units
+from raftbook.vocabulary.types import Role, TransferType
 
 _TAG: Final = "Accounts"
 _IN_ASSET: Final = ASSET._replace(
@@ -84,15 +83,11 @@ class GroupHandlers(Handlers):
             log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held_by, turn)
             prices = await prices_in(asset, self._desk, self._medians)
             valuation = Valuation(prices, set(fee_accounts_of(self._reads.state)))
-            came_in: dict[str, Counter[str]] = defaultdict(Counter)
-
-            def add(transfer: TransferEvent) -> None:
-                for change in changes_by_transfer(transfer):
-                    came_in[change.account][change.asset] += fine_units(*change.amount)
-
-            is_complete = await self._each_transfer(add, log_index)
+            totals = await self._reads.history.ask(FindCameIn(log_index), Totals, timeout_s=_HISTORY_WAIT_S)
+            came_in = {} if totals.row is None else came_in_by_account(totals.row)
             for count, account in enumerate(holdings.keys() | came_in.keys(), 1):
-                valuation.add(account, holdings.get(account, Held({}, {})), came_in[account] if is_complete else None)
+                moved = None if totals.row is None else came_in.get(account, {})
+                valuation.add(account, holdings.get(account, Held({}, {})), moved)
                 if count % SLICE_ACCOUNTS == 0:
                     await turn()
             ranking = valuation.ranking()

@@ -465,7 +465,7 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     """`net_deposits` are deposits less withdrawals. They equal the `balances` of all accounts plus the `collateral`.
 
     `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
-    less the rebates. They come from the node's history, and are null if that is incomplete, is not converted from an
+    less the rebates. They come from the node's history, and are null if that had a gap, is not converted from an
     earlier format, or does not answer. During trading, they may be a few entries older than the other figures.
     """
 

@@ -16,7 +16,7 @@ from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import all_corrected, is_corrected, result_of
-from raftbook.queries.venue import assets_of, instruments_of
+from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
@@ -275,8 +275,7 @@ class HistoryHandlers(Handlers):
         if first == 0:
             malformed("cursor", "the log begins at index 1; leave it out, or use that of the last answer")
         log_index = await settle_read(self._desk, query, least_index=first if passed else first - 1)
-        instruments, assets = dict(instruments_of(reads.state)), assets_of(reads.state)
-        question = FindStretch((first, passed), Place(*last), log_index, accounts, instruments, assets, STRETCH_ITEMS)
+        question = FindStretch((first, passed), Place(*last), log_index, accounts, STRETCH_ITEMS)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
         if stretch.last is None:
             detail = "the rows before this cursor are not those of this cluster; begin again without a cursor"
@@ -326,7 +325,9 @@ class HistoryHandlers(Handlers):
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
     """What an account has now. The history counts back from there."""
     state = reads.state
-    return Holdings(state.index, balances_of(state, account, asset), dict(instruments_of(state)), assets_of(state))
+    return Holdings(
+        state.index, balances_of(state, account, asset), account in fee_accounts_of(state), assets_of(state)
+    )
 
 
 def fill_document(answer: FoundItem, reads: Reads) -> Json:

@@ -26,9 +26,9 @@ from raftbook.queries.accounts import (
     using_accounts,
 )
 from raftbook.queries.contracts import Positions
-from raftbook.queries.venue import assets_of, instruments_of
-from raftbook.records.history.money.sums import COLLECTED, Sums
-from raftbook.records.history.questions import Fees, FindFees
+from raftbook.queries.venue import assets_of
+from raftbook.records.history.money.sums import fees_in
+from raftbook.records.history.questions import FindFees, Totals
 from raftbook.serving.desk.report_warnings import KnownAccounts
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.accounts import of_all_accounts
@@ -174,14 +174,12 @@ class HoldingHandlers(Handlers):
     async def _fees_earned(self) -> Counter[str] | None:
         """In the units of each asset. None if the history cannot tell."""
         try:
-            found = await self._reads.history.ask(FindFees(), Fees, timeout_s=_FEES_TIMEOUT_S)
+            found = await self._reads.history.ask(FindFees(), Totals, timeout_s=_FEES_TIMEOUT_S)
         except NotReadyError:
             return None
         if found.row is None:
             return None
-        assets, sums = assets_of(self._reads.state), Sums()
-        sums.add_row(COLLECTED, found.row)
-        fees = sums.fees(instruments_of(self._reads.state), assets)
+        assets, fees = assets_of(self._reads.state), Counter(fees_in(found.row))
         return Counter({asset: fees[asset] // fine_units(1, decimals) for asset, decimals in assets.values()})
 
 

@@ -16,7 +16,8 @@ from raftbook.errors import BusyError, NoQuorumError, NotReadyError
 from raftbook.queries.attention import Condition, cluster_needs, need, node_needs
 from raftbook.queries.caps import cap_needs
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.questions import FindExtent
+from raftbook.records.history.questions import FindExtent, FindRoom, Room
+from raftbook.records.history.search.room import filling_of
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
@@ -83,10 +84,11 @@ class NeedHandlers(Handlers):
             return None
 
     async def _condition(self, wait_s: float) -> Condition:
-        service, gaps = self._service, None
+        service, gaps, filling = self._service, None, None
         if service.status().history_fault is None:
             with suppress(NotReadyError):  # The gaps are then unknown, and the list says so.
                 extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
+                filling = await self._history_filling(wait_s)
                 gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]  # The list names only the first.
         status, tls = service.status(), service.tls
         return Condition(
@@ -99,4 +101,12 @@ class NeedHandlers(Handlers):
             ca_expires_at=None if tls is None else tls.ca_expires_at,
             history_fault=status.history_fault,
             history_gaps=gaps,
+            history_filling=filling,
         )
+
+    async def _history_filling(self, wait_s: float) -> str | None:
+        limits = self._service.config.history
+        if not limits.warn_when_filling:
+            return None
+        question = FindRoom(limits.max_bytes, self._reads.log_time_now)
+        return filling_of(await self._reads.history.ask(question, Room, timeout_s=wait_s), limits.keep_days)

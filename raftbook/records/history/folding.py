@@ -1,0 +1,96 @@
+"""Turns the sums of a section from sums by symbol into sums by asset, so that they do not grow with the instruments.
+
+A section is folded soon after it is written, and so are the sections of earlier releases, one in each transaction.
+Searches give the same answers before and after. A folded section has three more rows:
+
+| row | has |
+|---|---|
+| the sums of CAME_IN | what transfers have moved |
+| the sums of `_FOLDED` | the number of its blocks; so a new parent is folded if all its children are |
+| `_TERMS`, only at level 0 | the terms of its symbols |
+
+Releases 0.3.0 to 0.5.0 read, join and cut folded sections correctly, so a node can go back to them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from sqlite3 import Connection
+from typing import Final
+
+import msgspec
+
+from raftbook.records.history import sections
+from raftbook.records.history.items import decode_transfer
+from raftbook.records.history.money.sums import COLLECTED, Sums
+from raftbook.records.history.money.terms import TermGroups, TermsCache, grouped
+from raftbook.records.history.postings import ANYBODY, TRANSFERS, YOUNG, name_key
+from raftbook.records.history.sections import SUMS, Section, Wanted
+from raftbook.vocabulary.codes import BUY, SELL, TRANSFERRED
+from raftbook.vocabulary.event_bytes import of_kind
+
+ALL_TRANSFERS: Final = Wanted((ANYBODY,), None, (TRANSFERS,))
+_FOLDED: Final = "+"
+_TERMS: Final = f"{YOUNG}terms"
+"""Parents do not get the rows whose names begin with YOUNG."""
+_UNFOLDED: Final = f"""{sections.SECTIONS} WHERE NOT EXISTS (
+    SELECT 1 FROM postings WHERE section = id AND name = '{SUMS}{_FOLDED}'
+    AND CAST(row AS TEXT) = '{{"blocks":[' || (last - first + 1) || ']}}'
+)"""  # noqa: S608
+
+_decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
+
+
+def is_folded(connection: Connection, section: Section) -> bool:
+    return connection.execute(f"{_UNFOLDED} AND id = ?", (section.id,)).fetchone() is None
+
+
+def terms_in(connection: Connection, section: Section, terms: TermsCache) -> TermGroups:
+    """The terms of all trades with money in a section of level 0. They are in the cache afterwards."""
+    if not is_folded(connection, section):
+        return grouped(terms.of(sections.sums_in(connection, section, (COLLECTED,)).symbols(COLLECTED)))
+    groups: TermGroups = _decode_terms(sections.row_in(connection, section, _TERMS))
+    terms.learn(groups)
+    return groups
+
+
+def fees_wanted(groups: TermGroups) -> dict[tuple[str, str, int], Wanted]:
+    """The postings of fees, by fee account, asset and the side that pays."""
+    keys: dict[tuple[str, str, int], set[int]] = {}
+    for terms, symbols in groups:
+        for asset, side in ((terms.buyers_fee_asset, BUY), (terms.quote_asset, SELL)):
+            keys.setdefault((terms.fee_account, asset, side), set()).update(map(name_key, symbols))
+    return {fee: Wanted((COLLECTED,), of_fee, fee[2:]) for fee, of_fee in keys.items()}
+
+
+def add_transfers(sums: Sums, items: list[bytes]) -> None:
+    for item in of_kind(items, TRANSFERRED):
+        sums.add_came_in(decode_transfer(item))
+
+
+def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[int], list[bytes]]) -> bool:
+    """Fold one section, children before parents. Returns False if there is none, or if terms are lacking."""
+    found = connection.execute(f"{_UNFOLDED} ORDER BY level, last DESC LIMIT 1").fetchone()
+    if found is None:
+        return False
+    section, sums = Section(*found), Sums()
+    for part in sections.children_of(connection, section.id) if section.level else [section]:
+        sections.add_all_sums(connection, sums, part)
+    if not section.level:
+        symbols = sums.symbols(COLLECTED)
+        known = terms.of(symbols)
+        if len(known) < len(symbols):
+            return False
+        groups = grouped(known)
+        sums.fold(known)
+        fees = [sections.row_in(connection, section, COLLECTED)]
+        for (account, asset, _), wanted in fees_wanted(groups).items():
+            if wanted.places(fees):
+                sums.add_amount(account, asset, 0)  # The ledger must find fees that add up to zero.
+        for number in sections.blocks_in_section(connection, section, ALL_TRANSFERS, section.blocks):
+            add_transfers(sums, read_block(number))
+        row = section.id, _TERMS, msgspec.msgpack.encode(groups)
+        connection.execute("INSERT OR REPLACE INTO postings VALUES (?, ?, ?)", row)
+    sums.rows[_FOLDED] = {"blocks": [section.last - section.first + 1]}
+    sections.replace_sums(connection, section.id, sums)
+    return True

@@ -1,0 +1,60 @@
+"""Measures how full the history is, and how fast it grows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.market_data.candles import HOUR_NS, MINUTE_NS
+from raftbook.records.history.items import place_of
+from raftbook.records.history.questions import Find, FindRoom, Room
+from raftbook.records.history.search.scan import Steps, block_range
+from raftbook.records.history.store import Reader, read_block, size_of, write_ahead_bytes
+from raftbook.vocabulary.types import DAY_NS, SECOND_NS
+
+_WARNING_PERCENT: Final = 80
+_MEASURED_NS: Final = 7 * DAY_NS
+"""A whole week, so that a weekend does not hide the growth."""
+
+
+def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
+    """The growth is the share of the blocks that were written lately, times the size. O(log blocks)."""
+    yield
+    connection, size = reader.connection, size_of(reader.connection)
+    room = question.max_bytes - (0 if reader.has_large_blocks else write_ahead_bytes(question.max_bytes))
+    has_removed = reader.extent.removed_up_to > 0
+    sql = "SELECT (SELECT min(number) FROM blocks), (SELECT max(number) FROM blocks)"
+    first, last = connection.execute(sql).fetchone()
+    if first is None:
+        return Room(size, room, has_removed, 0, 0, 0)
+    kept_ns = max(SECOND_NS, question.time - place_of(read_block(connection, first)[0]).timestamp)
+    if kept_ns <= _MEASURED_NS or reader.has_large_blocks:  # Blocks of two sizes cannot be compared by their numbers.
+        return Room(size, room, has_removed, kept_ns, size, kept_ns)
+    recent = block_range(connection, Find("trades", 0, from_time=question.time - _MEASURED_NS)).first
+    return Room(size, room, has_removed, kept_ns, size * max(0, last + 1 - recent) // (last + 1 - first), _MEASURED_NS)
+
+
+def filling_of(room: Room, keep_days: int) -> str | None:
+    """Says how full the history is, and when it will be full. None if that needs no operator."""
+    percent = min(100, 100 * room.size_bytes // room.max_bytes)
+    free_bytes = max(0, room.max_bytes - room.size_bytes)
+    left_ns = free_bytes * room.measured_ns // room.grown_bytes if room.grown_bytes else None
+    # What `keep_days` removes makes room too. So it is enough if these days fit, now and at the latest rate.
+    keep_ns = keep_days * DAY_NS
+    fits = left_ns is None or (
+        room.kept_ns + left_ns >= keep_ns and room.grown_bytes * keep_ns <= room.max_bytes * room.measured_ns
+    )
+    if percent < _WARNING_PERCENT or (keep_days and fits):
+        return None
+    removed = f", and has removed what is older than {_duration(room.kept_ns)}" if room.has_removed else ""
+    if left_ns is None:
+        return f"is {percent} % full{removed}; it has not grown lately"
+    rate = f"at the rate of the last {_duration(room.measured_ns).removeprefix('1 ')}"
+    left = _duration(left_ns) if left_ns >= DAY_NS else "less than a day"
+    return f"is {percent} % full{removed}; {rate}, it has room for {left}"
+
+
+def _duration(duration_ns: int) -> str:
+    units = (("day", DAY_NS), ("hour", HOUR_NS), ("minute", MINUTE_NS), ("second", SECOND_NS))
+    unit, length = next((one for one in units if duration_ns >= one[1]), units[-1])
+    count = duration_ns // length
+    return f"{count:,} {unit}{'' if count == 1 else 's'}"

@@ -1,0 +1,214 @@
+"""An old history: it costs no more for ended instruments, warns before it is full, and keeps its totals and days."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from contextlib import closing
+from functools import cache
+from random import Random
+
+import pytest
+
+from raftbook.market_data.candles import HOUR_NS
+from raftbook.records.history import sections
+from raftbook.records.history.extent import Span
+from raftbook.records.history.ledger import Holdings
+from raftbook.records.history.money.sums import came_in_by_account, fees_in
+from raftbook.records.history.money.terms import MoneyTerms, TermsCache
+from raftbook.records.history.questions import Find, FindCameIn, FindCandles, FindFees, FindLedger, FindRoom, Room
+from raftbook.records.history.search.room import filling_of
+from raftbook.records.history.store import Store
+from raftbook.records.history.worker.mending import Mending
+from raftbook.sandbox.memory.history import answer_of
+from raftbook.vocabulary.codes import TRADE
+from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.types import DAY_NS, Side, fine_units
+from tests.records.history.money_market import ACCOUNTS, MoneyFlow, adjusted_market
+from tests.records.history.played import START_NS, Played
+from tests.records.history.test_index import pack
+from tests.records.history.test_ledger import WHOLE, deep_tree, holdings_of, lines_of, live, true_ledgers  # noqa: F401
+from tests.support.direct_history import answered
+
+pytestmark = pytest.mark.xdist_group("history")
+
+
+@cache
+def weeks(step_ns: int = 3 * HOUR_NS + 1) -> Played:
+    return Played(1, 120, step_ns=step_ns, flow=MoneyFlow(1))
+
+
+def filled(path, played: Played) -> Store:
+    store = Store(path, is_durable=False, terms=played.terms)
+    store.add(played.index, played.items())
+    pack(store)
+    return store
+
+
+def totals_of(store: Store, index: int):
+    fees, came_in = answered(store, FindFees()).row, answered(store, FindCameIn(index)).row
+    return fees and Counter(fees_in(fees)), came_in and came_in_by_account(came_in)
+
+
+def lasting(store: Store):
+    charts = [
+        answered(store, FindCandles(symbol, interval, 100, from_time=from_time))
+        for symbol in ("ACME", "POWER")
+        for interval, from_time in (("1d", None), ("1d", 0), ("1w", None))
+    ]
+    return totals_of(store, store.index), charts
+
+
+def expire(store: Store, time: int) -> None:
+    while store.remove_before(time):
+        pass
+    store.remove_candles(time)
+
+
+@pytest.mark.parametrize("lives", [8, pytest.param(30, marks=pytest.mark.campaign)])
+def test_the_totals_are_those_of_the_ledgers_whatever_was_removed(tmp_path, lives):
+    played, numbers = adjusted_market(), Random(lives)
+    lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
+    for life in range(lives):
+        with closing(live(tmp_path / str(life), played, numbers, ("remove", "remove", "expire"))) as store:
+            index = max(store.extent.removed_up_to, store.index - numbers.choice((0, 9)))
+            fees, came_in = Counter(), defaultdict(Counter)
+            for (at, _), change, *_ in lines:
+                if at <= store.index and change.cause.startswith("fee") and change.order_id is None:
+                    fees[change.asset] += fine_units(*change.amount)
+                elif at <= index and change.cause in ("deposit", "withdraw", "transfer"):
+                    came_in[change.account][change.asset] += fine_units(*change.amount)
+            assert totals_of(store, index) == (fees if store.is_converted else None, came_in), life
+
+
+def test_days_and_totals_outlive_the_limits_and_shorter_candles_do_not(tmp_path):
+    played = weeks()
+    with closing(filled(tmp_path / "a", played)) as store:
+        before = lasting(store)
+        assert len(before[1][0].candles) > 3
+        for time in range(START_NS, played.time + 2 * DAY_NS, 17 * HOUR_NS):
+            expire(store, time)
+            assert lasting(store) == before
+        assert store.last_place() is None
+        assert store._connection.execute("SELECT * FROM candles").fetchall() == []
+
+
+def test_they_outlive_a_copy_while_both_files_are_trimmed(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 100)
+    with closing(filled(tmp_path / "a", weeks())) as store:
+        before = lasting(store)
+        for number in range(6):
+            store.remove_oldest()
+            with closing(Store(tmp_path / str(number), is_durable=False, terms=store.terms)) as copy:
+                mending = Mending(store, copy, Span(0, 0))
+                mending.step()
+                (store, copy)[number % 2].remove_oldest()
+                while not mending.step():
+                    pass
+                assert lasting(copy) == before
+
+
+@pytest.mark.parametrize("is_same_log", [True, False])
+def test_after_a_cut_into_the_removed_part_they_hold_only_if_the_same_log_comes_again(tmp_path, is_same_log):
+    played = weeks()
+    with closing(filled(tmp_path / "a", played)) as store:
+        before = lasting(store)
+        expire(store, played.told[80].timestamp)
+        store.cut(20)
+        again = played if is_same_log else weeks(3 * HOUR_NS + 2)
+        store.add(50, again.items(50, after=20))
+        store.remove_oldest()
+        assert totals_of(store, 50) == (None, None)
+        store.add(again.index, again.items(after=50))
+        expire(store, played.told[90].timestamp)
+        totals, charts = lasting(store)
+        assert (totals, charts) == before if is_same_log else totals == (None, None) and charts[0].known_from
+
+
+@pytest.mark.parametrize("loss", ["gap", "damage", "earlier release"])
+def test_totals_that_have_missed_something_are_unknown(tmp_path, loss):
+    played = weeks()
+    with closing(Store(tmp_path / "a", is_durable=False, terms=played.terms)) as store:
+        store.skip(5 if loss == "gap" else 0)
+        store.add(played.index, played.items(after=store.index))
+        if loss == "damage":
+            store._connection.execute("UPDATE blocks SET items = x'00' WHERE last_index = 1")
+        store.remove_oldest()
+        if loss == "earlier release":
+            store._connection.execute("UPDATE removed SET last_index = last_index - 1")
+        store.remove_oldest()
+        totals, charts = lasting(store)
+        assert (store.extent.gaps, totals) == ((), (None, None))
+        assert charts[0].known_from
+
+
+def test_the_sections_of_an_earlier_release_give_the_same_answers_while_they_are_folded(tmp_path):
+    played = adjusted_market()
+    with closing(Store(tmp_path / "a", is_durable=False)) as store:
+        store.add(played.index, played.items())
+        pack(store)
+    with closing(Store(tmp_path / "a", is_durable=False, terms=played.terms)) as store:
+        answers = []
+        while not store.is_packed:
+            for _ in range(20 if answers else 0):
+                store.pack()
+            ledgers = [lines_of(store, one, holdings_of(played, one, played.index), "COIN", 20) for one in ACCOUNTS]
+            answers.append((totals_of(store, played.index), ledgers))
+        assert len(answers) > 2
+        assert all(one == answers[0] for one in answers)
+
+
+def products(path, count: int, asked: list[str]) -> Store:
+    """Each hour has two trades in a new symbol. Their fees add up to zero."""
+    terms = MoneyTerms(0, 0, "ACME", "USD", "fees", None, 0, 0, 0)
+    items = []
+    for number in range(2, 2 * count + 2):
+        hour, sides = number // 2, (1, "m", "a", 2, "t", "b", [*Side][number % 2], False, (-1, 0), (1, 0))
+        items.append((TRADE, f"P{hour}", 1, hour, START_NS + hour * HOUR_NS, number - 1, 10, 5, *sides))
+    cache = TermsCache(lambda symbols: asked.extend(symbols) or [(terms, symbols)])
+    with closing(Store(path, is_durable=False, terms=cache)) as store:
+        store.add(count, [*map(encode_plain, items)])
+        pack(store)
+    assert len(asked) == len(set(asked))
+    asked.clear()
+    return Store(path, is_durable=False, terms=TermsCache(cache._ask_node))
+
+
+def test_nine_times_the_instruments_cost_no_more(tmp_path):
+    def work(count: int) -> tuple[int, int, int]:
+        asked, sizes, instructions = [], [], []
+        with closing(products(tmp_path / str(count), count, asked)) as store:
+            with closing(store.connect()) as reader:
+                reader.connection.row_factory = lambda _, row: sizes.append(len(repr(row))) or row
+                for account, newest_first in (("a", True), ("a", False), ("fees", True), ("fees", False)):
+                    page = Find("transfers", 3, newest_first=newest_first)
+                    question = FindLedger(account, "USD", Holdings(count, [], account == "fees", WHOLE), page)
+                    assert answer_of(reader, question).lines[0].symbol == f"P{count if newest_first else 1}"
+                assert all(answer_of(reader, question).row for question in (FindFees(), FindCameIn(count)))
+            lookups = len(asked)
+            store.remove_oldest()
+            store._connection.set_progress_handler(lambda: instructions.append(None), 1)
+            store.remove_oldest()
+            store.cut(count - 3)
+        return lookups, sum(sizes), len(instructions)
+
+    per_section = 2 * sections.BLOCKS_PER_SECTION
+    few, many = work(9 * per_section + 5), work(81 * per_section + 5)
+    assert few[0] == many[0] == 5
+    assert many[1] < 1.5 * few[1]
+    assert many[2] < 1.5 * few[2]
+
+
+def test_the_days_that_are_left_come_from_the_last_week(tmp_path):
+    with closing(products(tmp_path / "a", 24 * 28, [])) as store:
+        limit = store.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.
+        said = [filling_of(answered(store, FindRoom(limit, START_NS + day * DAY_NS)), 0) for day in (28, 33, 36)]
+    rate = "is 84 % full; at the rate of the last 7 days, it has room for"
+    assert said == [f"{rate} 5 days", f"{rate} 17 days", "is 84 % full; it has not grown lately"]
+
+
+@pytest.mark.parametrize(
+    ("size", "daily", "keep_days", "warns"),
+    [(79, 1, 0, False), (80, 1, 0, True), (90, 1, 90, False), (90, 1, 101, True), (90, 2, 90, True)],
+)
+def test_it_warns_from_80_percent_on_unless_the_days_to_keep_fit(size, daily, keep_days, warns):
+    assert bool(filling_of(Room(size, 100, False, size * DAY_NS, daily, DAY_NS), keep_days)) == warns
