@@ -13,6 +13,7 @@ lines. With them, no node can speak for another, or replay what a majority once 
     hashes qW3x…              the SHA-256 of the hashes from that block on
     log_index 5831            a log index, and
     books 0n9T…               the SHA-256 of the books there, and of their place in the tape
+    live_books Hc2e…          the same, without the books that have ended
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide
 from raftbook.formats.json.views import Json, listing_writer
 from raftbook.queries import State
-from raftbook.tape.records import encode_books, size_of_books
+from raftbook.tape.records import encode_books, encode_live_books, size_of_books
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Indication, Trade
 from raftbook.vocabulary.records import Schedule
@@ -99,13 +99,13 @@ def indication_of(state: State, symbol: str) -> Indication:
     return state.exchange.indication(symbol)
 
 
-def public_books(state: State) -> bytes:
-    """All books, encoded as a mirror of the tape begins with them. `public_books_size` says how large this read is."""
-    return encode_books(state.exchange)
+def public_books(state: State, *, only_live: bool) -> bytes:
+    """The books, encoded as a mirror of the tape begins with them. `public_books_size` says how large this read is."""
+    return encode_live_books(state.exchange) if only_live else encode_books(state.exchange)
 
 
-def public_books_size(state: State) -> int:
-    return size_of_books(state.exchange)
+def public_books_size(state: State, *, only_live: bool) -> int:
+    return size_of_books(state.exchange, only_live=only_live)
 
 
 # --- Trades -----------------------------------------------------------------------------------------------------------

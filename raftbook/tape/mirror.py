@@ -6,6 +6,9 @@ same. So a trade that passes a better or an earlier order shows. So does an orde
 trading book. In an uncross, each shown order must be first in line, and accept the price.
 
 The mirror believes what depends on hidden orders or on money: cancels, and the price of an auction.
+
+A book that has ended can get only sequences and results. So a mirror need not have it. It then checks that such records
+fit each other, but not that they continue the book, nor that its symbol is never listed again.
 """
 
 from __future__ import annotations
@@ -23,9 +26,33 @@ from raftbook.engine.state.terms import OrderRequest, Terms
 from raftbook.engine.trading.auction import first_at
 from raftbook.engine.trading.matching import after_fill, arrive
 from raftbook.errors import TapeBreachError, UnreadableTapeError
-from raftbook.tape.records import Added, Copied, Lowered, Traded, decode_books, decode_tape
-from raftbook.vocabulary.codes import BUY, GTC, INDICATIVE_CHANGED, IOC, LIMIT, NO_PREVENTION, NONE, SELL, TRADING
-from raftbook.vocabulary.event_bytes import decode_events, decode_plain, encode_event
+from raftbook.tape.records import (
+    TRADES_IN_BOOK,
+    Added,
+    Copied,
+    Lowered,
+    Sequence,
+    Traded,
+    decode_books,
+    decode_tape,
+    encode_books,
+    encode_live_books,
+    encode_with_places,
+    is_live,
+)
+from raftbook.vocabulary.codes import (
+    BUY,
+    ENDED,
+    GTC,
+    INDICATIVE_CHANGED,
+    IOC,
+    LIMIT,
+    NO_PREVENTION,
+    NONE,
+    SELL,
+    TRADING,
+)
+from raftbook.vocabulary.event_bytes import decode_events, decode_plain, encode_event, encode_plain
 from raftbook.vocabulary.events import (
     AuctionEvent,
     FeesEvent,
@@ -37,9 +64,19 @@ from raftbook.vocabulary.events import (
     place_of,
 )
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, NEWEST_LEVEL, SYMBOL_PATTERN, EventKind
+from raftbook.vocabulary.types import (
+    ARCHIVE_LEVEL,
+    MAX_DECIMALS,
+    MAX_INTEGER,
+    NEWEST_LEVEL,
+    SYMBOL_PATTERN,
+    TAPE_LEVEL,
+    EventKind,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Container
+
     from mypy_extensions import i64
 
     from raftbook.engine.state.order_book import OrderBook
@@ -51,6 +88,12 @@ _NOBODY: Final = "-"
 """The account and the client order id of every order here."""
 _AFTER_PLACE: Final = place_of(InstrumentEvent, "timestamp") + 1
 """An event about an instrument has its own fields after kind, symbol, sequence, log index and time."""
+_MOST_BOOKS: Final = 1 << 48
+"""No place that follows can overflow."""
+
+
+def _ascend(numbers: list[int]) -> bool:
+    return numbers == sorted(set(numbers))
 
 
 def _require(holds: bool, breach: str) -> None:
@@ -71,15 +114,23 @@ class _ShownOrders(OrderRegistry):
 
 @final
 class Mirror:
-    """`exchange` has the books, for reading. After an error, they are those at the record that caused it."""
+    """`exchange` has the books, for reading. After an error, they are those at the record that caused it.
 
-    __slots__ = ("_account", "_books", "_request", "_shown", "_writer", "exchange")
+    It `began_live` if its first books were only the live ones.
+    """
+
+    __slots__ = ("_account", "_books", "_count", "_ended", "_request", "_shown", "_writer", "began_live", "exchange")
 
     def __init__(self, books: bytes, log_index: int, time: int) -> None:
         """Begin with the PublicBooks at this log index. Raises the errors of `apply`."""
         self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         self._writer = self.exchange.writer
-        self._books: list[OrderBook] = []
+        self._books: dict[int, OrderBook] = {}
+        """By place."""
+        self._count = 0
+        """How many instruments were ever listed."""
+        self._ended: dict[str, OrderBook] = {}
+        """The books that were no longer live before the entry at work, in the order of their ends."""
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
@@ -92,8 +143,52 @@ class Mirror:
             raise UnreadableTapeError(f"the books cannot be read: {error}") from error
         self._writer.log_index, self._writer.time = log_index, time
         self._writer.last_trade_id = first.last_trade_id
-        for book in first.books:
+        self.began_live = first.places is not None
+        places = list(range(len(first.books))) if first.places is None else first.places
+        count = len(places) if first.count is None else first.count
+        is_complete = len(places) == len(first.books) and self.began_live == (first.count is not None)
+        _require(
+            is_complete and _ascend([*places, count]) and count <= _MOST_BOOKS, "the books do not fit their places"
+        )
+        for place, book in zip(places, first.books, strict=True):
+            self._count = place
             self._restore(book)
+        self._count = count
+
+    @property
+    def lacks_books(self) -> bool:
+        return len(self._books) < self._count
+
+    def signed_forms(self) -> list[bytes]:
+        """The bytes of which a voter with the same books signs a digest.
+
+        The form with all books depends on the feature level, which the tape does not tell. So there may be two.
+        """
+        if self.began_live or self.lacks_books:
+            return [encode_live_books(self.exchange, self._count)]
+        levels = [TAPE_LEVEL, ARCHIVE_LEVEL] if self._ended else [TAPE_LEVEL]
+        return [encode_books(self.exchange, level) for level in levels]
+
+    def held_books(self) -> bytes:
+        """The PublicBooks that it has, with their places."""
+        return encode_with_places(self.exchange, self._books.values(), self._count)
+
+    def forget_ended(self, kept: int = 0, in_use: Callable[[], Container[str]] | None = None) -> list[str]:
+        """Drop the ended books, except the last `kept` and those in use. Returns their symbols."""
+        if len(self._ended) <= kept:
+            return []
+        spared: Container[str] = [] if in_use is None else in_use()
+        symbols = [symbol for symbol in list(self._ended)[: len(self._ended) - kept] if symbol not in spared]
+        for symbol in symbols:
+            book = self._ended.pop(symbol)
+            del self._books[book.place]
+            self.exchange.catalog.forget(book)
+        return symbols
+
+    def _note_end(self, book: OrderBook) -> None:
+        if not is_live(book):
+            self._ended[book.symbol] = book
+            del book.trades[:-TRADES_IN_BOOK]
 
     def _restore(self, public: PublicBook) -> None:
         _require(public.instrument.symbol not in self.exchange.books, "an instrument has two books")
@@ -108,6 +203,7 @@ class Mirror:
                 self._add(book, order_id, side, price, quantity)
         book.recorder.is_on = True
         book.trades = [encode_event(_trade_of(book, log_index, trade)) for log_index, trade in public.trades]
+        self._note_end(book)
 
     def apply(self, log_index: int, time: int, tape: bytes) -> EntryResult:
         """Follow the tape of a later entry. The result is for a Feed. O(records x log levels).
@@ -123,6 +219,9 @@ class Mirror:
         writer = self._writer
         writer.begin(log_index, time)
         try:
+            if self.lacks_books and any(self._lacks_book_of(record) for record in records):
+                records = self._of_held_books(records)
+                tape = encode_plain(records) if records else b""
             for record in records:
                 self._follow(record)
         except TapeBreachError as breach:
@@ -133,23 +232,59 @@ class Mirror:
         result = writer.end()
         if result.tape != tape:
             raise TapeBreachError(f"in entry {log_index}, {_difference(records, result.tape)}")
+        for touched in result.touched:
+            if touched.phase == ENDED:
+                self._note_end(self.exchange.live_books[touched.symbol])
         return result
+
+    def _lacks_book_of(self, record: Record) -> bool:
+        """Whether the record is the sequence of an ended book that the mirror does not have."""
+        return isinstance(record, Sequence) and record.book < self._count and record.book not in self._books
+
+    def _of_held_books(self, records: list[Record]) -> list[Record]:
+        """Check the sequences and results of the books that the mirror lacks. Returns the other records."""
+        ends = [record for record in records if isinstance(record, Sequence)]
+        is_sorted = records[-len(ends) :] == ends and _ascend([end.book for end in ends])
+        _require(is_sorted, "the sequences of the books are not in order")
+        held: list[Record] = []
+        listed: set[str] = set()
+        results: dict[str, int] = {}
+        for record in records:
+            event = _event_of(bytes(record.event)) if isinstance(record, Copied) else None
+            if isinstance(event, InstrumentEvent):
+                listed.add(event.symbol)
+            if isinstance(event, SettlementEvent) and not (
+                event.symbol in listed or event.symbol in self.exchange.books
+            ):
+                _require(results.get(event.symbol, 0) < (event.sequence or 0), "the sequence of a book goes back")
+                results[event.symbol] = event.sequence or 0
+            elif not self._lacks_book_of(record):
+                held.append(record)
+        reached = sorted([end.sequence for end in ends if self._lacks_book_of(end)])
+        for sequence in sorted(results.values(), reverse=True):
+            _require(bool(reached) and sequence <= reached.pop(), "a result belongs to no book")
+        return held
 
     def _follow(self, record: Record) -> None:
         if isinstance(record, Added):
-            self._add(self._book(record.book), record.order_id, int(record.side), record.price, record.quantity)
+            self._add(self._live_book(record.book), record.order_id, int(record.side), record.price, record.quantity)
         elif isinstance(record, Lowered):
             self._lower(record.order_id, record.quantity)
         elif isinstance(record, Traded):
-            self._trade(self._book(record.book), record)
+            self._trade(self._live_book(record.book), record)
         elif isinstance(record, Copied):
             self._copy(bytes(record.event))
         else:
             self._writer.pass_over(self._book(record.book), record.sequence)
 
     def _book(self, place: int) -> OrderBook:
-        _require(place < len(self._books), "a record names a book that does not exist")
+        _require(place in self._books, "a record names a book that does not exist, or has ended")
         return self._books[place]
+
+    def _live_book(self, place: int) -> OrderBook:
+        book = self._book(place)
+        _require(book.phase != ENDED or book.symbol not in self._ended, "a record changes a book that has ended")
+        return book
 
     def _order(self, book: OrderBook, order_id: int, side: int, price: int, quantity: int, time_in_force: int) -> Order:
         self._request.side, self._request.time_in_force = side, time_in_force
@@ -170,7 +305,7 @@ class Mirror:
         if not isinstance(order, Order) or order.level is None or quantity >= order.leaves_quantity:
             raise TapeBreachError(f"order {order_id} is lowered, but the book does not show more of it")
         if quantity == 0:
-            self.exchange.books[order.symbol].withdraw(order)
+            self.exchange.live_books[order.symbol].withdraw(order)
             self._shown.orders.pop(order_id)
         else:
             order.level.reduce(order, order.leaves_quantity - quantity)
@@ -229,11 +364,14 @@ class Mirror:
         event = _event_of(raw)
         if not isinstance(event, InstrumentEvent | FeesEvent | AuctionEvent | SettlementEvent | ScheduleEvent):
             raise UnreadableTapeError(f"the tape has an event of the kind {event.kind.label}")
-        if isinstance(event, InstrumentEvent) and event.kind is not EventKind.STATUS_CHANGED:
+        is_result = isinstance(event, SettlementEvent)
+        _require(is_result or event.symbol not in self._ended, "an event changes a book that has ended")
+        may_list = event.kind is EventKind.INSTRUMENT_ADDED or event.symbol in self.exchange.books
+        if isinstance(event, InstrumentEvent) and event.kind is not EventKind.STATUS_CHANGED and may_list:
             self._list(event.instrument)
         book = self.exchange.books.get(event.symbol)
         if book is None:
-            raise TapeBreachError("an event names a book that does not exist")
+            raise TapeBreachError("an event names a book that does not exist, or has ended")
         self._go_to(book, event.sequence or 0, event.timestamp)
         self._writer.book_event(int(event.kind), book, *decode_plain(raw)[_AFTER_PLACE:])
         if isinstance(event, InstrumentEvent):
@@ -254,10 +392,10 @@ class Mirror:
         _require(0 <= min(decimals) <= max(decimals) <= MAX_DECIMALS, "an instrument has too many decimals")
         _require(SYMBOL_PATTERN.fullmatch(symbol) is not None, "a symbol is not valid")
         if symbol not in exchange.books:
-            self._books.append(exchange.open_book(Instrument(symbol, 0, 0, 1, 1)))
+            self._books[self._count] = exchange.open_book(Instrument(symbol, 0, 0, 1, 1), self._count)
+            self._count += 1
         listing = exchange.books[symbol].listing
         listing.instrument = instrument
-        exchange.catalog.index(instrument)
         if instrument.is_contract and not listing.is_contract:
             listing.is_contract, listing.contract = True, Contract(instrument, 0)
         return exchange.books[symbol]

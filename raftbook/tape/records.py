@@ -5,6 +5,7 @@ Prices and quantities are integers in the instrument's units. `book` counts the 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -14,10 +15,10 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.order_book import OrderBook
 from raftbook.vocabulary import codes
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
-from raftbook.vocabulary.events import Indication, Trade
+from raftbook.vocabulary.events import NO_INDICATION, Indication, Trade
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.snapshot_rows import Natural, Positive
-from raftbook.vocabulary.types import Side, TradingStatus
+from raftbook.vocabulary.snapshot_rows import Natural, Positive, decode_archived
+from raftbook.vocabulary.types import ARCHIVE_LEVEL, Side, TradingStatus
 
 TRADES_IN_BOOK: Final = 100
 
@@ -108,31 +109,70 @@ class PublicBook(Struct, frozen=True, array_like=True, gc=False):
 
 
 class PublicBooks(Struct, frozen=True, array_like=True, gc=False):
-    """All that the market sees of an exchange between two entries."""
+    """All that the market sees of an exchange between two entries.
+
+    With `places`, it lacks books that have ended. It then has the place of each of its `books`, and the `count` of all.
+    """
 
     last_trade_id: Natural
     books: list[PublicBook]
+    places: list[Natural] | None = None
+    count: Natural | None = None
 
 
 decode_books: Final = msgspec.msgpack.Decoder(PublicBooks).decode
 """Raises ValueError."""
 
 
-def encode_books(exchange: Exchange) -> bytes:
-    """The PublicBooks of an exchange. A mirror of it has the same bytes. O(shown orders)."""
-    return encode_plain(PublicBooks(exchange.writer.last_trade_id, [*map(_public_book, exchange.books.values())]))
+def is_live(book: OrderBook) -> bool:
+    """Whether it has not ended, or still shows orders. Unlike in the engine, holders do not count: they are private."""
+    return book.phase != codes.ENDED or book.bids.best is not None or book.asks.best is not None
 
 
-def size_of_books(exchange: Exchange) -> int:
-    """How many books, orders and trades `encode_books` looks at. O(instruments)."""
-    return sum(
+def encode_books(exchange: Exchange, level: int | None = None) -> bytes:
+    """All PublicBooks, as at the exchange's feature level or at `level`. O(instruments + shown orders).
+
+    From ARCHIVE_LEVEL on, an ended book has no trades. So no byte changes when it is archived, which no tape tells.
+    """
+    has_all_trades = (level or exchange.feature_level) < ARCHIVE_LEVEL
+    exchange.catalog.count_walk()
+    books = (
+        _archived_book(book)
+        if isinstance(book, bytes)
+        else _public_book(book, has_trades=has_all_trades or is_live(book))
+        for book in exchange.catalog.stored.values()
+    )
+    return encode_plain((exchange.writer.last_trade_id, [Raw(encode_plain(book)) for book in books]))
+
+
+def encode_live_books(exchange: Exchange, count: int | None = None) -> bytes:
+    """The live PublicBooks. A mirror must give the `count` of all. O(live books + shown orders)."""
+    return encode_with_places(exchange, filter(is_live, exchange.live_books.values()), count or len(exchange.books))
+
+
+def encode_with_places(exchange: Exchange, books: Iterable[OrderBook], count: int) -> bytes:
+    public = {book.place: _public_book(book, has_trades=True) for book in books}
+    return encode_plain(PublicBooks(exchange.writer.last_trade_id, [*public.values()], [*public], count))
+
+
+def size_of_books(exchange: Exchange, *, only_live: bool) -> int:
+    """At most so many books, orders and trades are looked at to encode the books. O(live books)."""
+    of_ended = 0 if only_live else exchange.catalog.ended_count * (1 + TRADES_IN_BOOK)
+    return of_ended + sum(
         1 + book.bids.order_count + book.asks.order_count + min(len(book.trades), TRADES_IN_BOOK)
-        for book in exchange.books.values()
+        for book in exchange.live_books.values()
     )
 
 
-def _public_book(book: OrderBook) -> PublicBook:
-    trades = map(decode_trade, book.trades[-TRADES_IN_BOOK:])
+def _archived_book(packed: bytes) -> PublicBook:
+    row, status = decode_archived(packed), TradingStatus.ENDED
+    return PublicBook(
+        row.instrument, status, row.sequence, row.last_price, NO_INDICATION, row.settlement_price, [], [], []
+    )
+
+
+def _public_book(book: OrderBook, *, has_trades: bool) -> PublicBook:
+    trades = map(decode_trade, book.trades[-TRADES_IN_BOOK:] if has_trades else ())
     return PublicBook(
         book.instrument,
         book.status,

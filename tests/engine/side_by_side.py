@@ -156,7 +156,8 @@ class SideBySide:
         _assert_equal("orders", exchange.orders(open_only=False), naive.all_orders(open_only=False))
         assert_equal_sessions(exchange, naive)
         if self.mirror is not None:
-            _assert_equal("mirror", *(decode_books(encode_books(one)) for one in (exchange, self.mirror.exchange)))
+            both = (encode_books(one, exchange.feature_level) for one in (exchange, self.mirror.exchange))
+            _assert_equal("mirror", *map(decode_books, both))
 
     def restore(self) -> None:
         """Goes on with an exchange that was restored from a snapshot of this one."""

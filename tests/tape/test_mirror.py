@@ -14,7 +14,7 @@ from raftbook.records.feed import Feed, MarketChannel
 from raftbook.records.feed.channels import MARKET_CHANNELS
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
-from raftbook.tape.records import Added, Lowered, Sequence, Traded, decode_tape, encode_books
+from raftbook.tape.records import Added, Lowered, Sequence, Traded, decode_tape, encode_books, encode_live_books
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from tests.engine.determinism import raw_entry
 from tests.engine.venue_flow import VenueFlow
@@ -73,10 +73,10 @@ def test_other_names_for_accounts_and_orders_give_the_same_tape():
     assert tape("alice", "bob") == tape("somebody-else", "z")
 
 
-def life(seed, entries):
-    """A state machine at level 5 after each of its entries, with the result. It has schedules and contracts."""
-    flow, machine = VenueFlow(Random(seed), 5), StateMachine()
-    now, sequence, commands = flow.first_moment, 1, (RaiseLevel(5), *flow.begin())
+def life(seed, entries, level=5):
+    """A state machine after each of its entries, with the result. It has schedules and contracts."""
+    flow, machine = VenueFlow(Random(seed), level), StateMachine()
+    now, sequence, commands = flow.first_moment, 1, (RaiseLevel(level), *flow.begin())
     for index in range(1, entries + 1):
         yield machine, machine.apply(index, raw_entry(now, sequence, commands))
         sequence += len(commands)
@@ -84,9 +84,9 @@ def life(seed, entries):
         commands = flow.next_commands(now, machine.exchange)
 
 
-def messages(feed, positions):
+def messages(feed, positions, symbols):
     """What a subscriber of each market channel gets after its position, and the snapshot of a new one."""
-    for symbol in feed:
+    for symbol in symbols:
         for channel in (MarketChannel(name, symbol) for name in MARKET_CHANNELS):
             for update in feed.updates_after(symbol, positions.get(symbol, 0)):
                 yield from channel.messages_of(update, channel.instrument(feed))
@@ -99,13 +99,13 @@ def test_a_mirror_gives_the_same_feeds_as_the_venue(seed):
     mirror = None
     for machine, result in life(seed, 150):
         if result.log_index == 10 * seed + 1:
-            mirror = Mirror(encode_books(machine.exchange), machine.index, machine.exchange.time)
+            mirror = Mirror(encode_live_books(machine.exchange), machine.index, machine.exchange.time)
             feeds = [Feed(one.exchange, machine.index, events_kept=10_000) for one in (machine, mirror)]
         elif mirror is not None and result.tape:
             positions = {symbol: feeds[0].sequence(symbol) for symbol in feeds[0]}
             feeds[0].apply(result)
             feeds[1].apply(mirror.apply(result.log_index, result.timestamp, result.tape))
-            assert [*messages(feeds[1], positions)] == [*messages(feeds[0], positions)]
+            assert [*messages(feeds[1], positions, feeds[1])] == [*messages(feeds[0], positions, feeds[1])]
     assert mirror.exchange.writer.last_trade_id == machine.exchange.writer.last_trade_id > 0
 
 
@@ -181,5 +181,5 @@ def test_damaged_books_and_tapes_raise_only_the_errors_of_the_tape(seed):
                 feed = Feed(mirror.exchange, 0, events_kept=1)
                 positions = {symbol: feed.sequence(symbol) for symbol in feed}
                 feed.apply(mirror.apply(result.log_index, result.timestamp, result.tape))
-                assert [*messages(feed, positions)]
-        books = encode_books(machine.exchange)
+                assert [*messages(feed, positions, feed)]
+        books = (encode_live_books if seed % 2 else encode_books)(machine.exchange)

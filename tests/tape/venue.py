@@ -10,6 +10,16 @@ from tests.engine.script_commands import parse_command
 
 SECOND = 1_000_000_000
 ACME = "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
+FUNDS = ("asset USD decimals=2", "alice deposits 99 USD ref=r", "bob deposits 99 USD ref=r")
+
+
+def traded_contract(symbol: str) -> tuple[str, ...]:
+    """The lines that list a contract, and make one trade in it. They need the FUNDS."""
+    return (
+        f"instrument {symbol} price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 quote=USD floor=0 cap=1",
+        f"bob sell 1 {symbol} @ 0.50 id={symbol}",
+        f"alice buy 1 {symbol} @ 0.50 id={symbol}",
+    )
 
 
 class Venue:

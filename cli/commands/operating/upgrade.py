@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from cli.display.errors import WrongUsageError
 from cli.display.venue import limits_words
 from raftbook.queries.attention import missing_limits
+from raftbook.vocabulary.types import ARCHIVE_LEVEL, TAPE_LEVEL
 
 if TYPE_CHECKING:
     from cli.display.tables import Json
@@ -102,6 +103,12 @@ async def consequence(client: RaftbookClient) -> str | None:
             f"This raises the feature level from {old} to {new}. Its rules apply to all orders from then on, and no "
             "node can go back to an older release. This cannot be undone."
         )
+        if TAPE_LEVEL <= old < ARCHIVE_LEVEL <= new:
+            sentences.append(
+                "Participants' instances of releases before 0.6.0 go on, but get no trades of ended instruments. They "
+                "load every instrument that was ever listed, so in time they fail to start. Ask participants to "
+                "install this release, which opens their folders."
+            )
         if absent := [node["id"] for node in cluster["nodes"] if not node["reachable"]]:
             sentences.append(f"These nodes are down, and cannot return with an older release: {', '.join(absent)}.")
     if changes := await changes_of(client, cluster):

@@ -36,9 +36,10 @@ from raftbook.records.feed.feed import Feed, FeedEntry
 from raftbook.records.feed.merging import merged
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.tape.blocks import Blocks
-from raftbook.tape.records import encode_books, size_of_books
+from raftbook.tape.records import encode_books, encode_live_books, size_of_books
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import ARCHIVE_LEVEL
 
 Message = Json
 """One message to a subscriber."""
@@ -287,13 +288,15 @@ class TapeChannel(NamedTuple):
     """All books and the tree's state at one log index, and then the tape of each entry; a position is a log index.
 
     `blocks` returns those of the state that the feed follows. The desk sets it. Bytes are base64 in JSON.
+    A subscriber that `wants_live` books gets them from ARCHIVE_LEVEL on. Only then can every voter sign their digest.
     """
 
     blocks: Callable[[], Blocks] = Blocks
+    wants_live: bool = False
 
     @property
     def key(self) -> tuple[str, ...]:
-        return (TAPE,)
+        return (TAPE, "", "live" if self.wants_live else "all")  # The first two name the subscription.
 
     def names(self) -> Json:
         return {"channel": TAPE}
@@ -304,15 +307,19 @@ class TapeChannel(NamedTuple):
     def _message(self, kind: str, feed: Feed) -> Message:
         return {"channel": TAPE, "type": kind, "sequence": feed.index, "timestamp": feed.exchange.time}
 
+    def _is_live(self, feed: Feed) -> bool:
+        return self.wants_live and feed.exchange.feature_level >= ARCHIVE_LEVEL
+
     def size(self, feed: Feed) -> int:
-        return size_of_books(feed.exchange)
+        return size_of_books(feed.exchange, only_live=self._is_live(feed))
 
     def snapshot(self, feed: Feed) -> Snapshot:
         """O(shown orders)."""
         blocks = self.blocks()
+        books = encode_live_books(feed.exchange) if self._is_live(feed) else encode_books(feed.exchange)
         tree = {"size": blocks.tree.size, "edge": b"".join(blocks.tree.edge)}
         open_block = {"chain": blocks.chain, "second": blocks.second}
-        return Snapshot({**self._message("snapshot", feed), **tree, **open_block, "books": encode_books(feed.exchange)})
+        return Snapshot({**self._message("snapshot", feed), **tree, **open_block, "books": books})
 
     def messages_after(self, feed: Feed, index: int) -> list[Message] | None:
         """One message with all entries after `index` that have a tape; None if `index` is not held.

@@ -193,7 +193,7 @@ class Feed:
                 self.apply(result)
         self.advance(index)
         for symbol in list(self._symbols):
-            self._drop_if_run_out(symbol)
+            self.drop_if_run_out(symbol)
         self.tapes = Tapes(past.tapes_from, _TAPE_BYTES_AN_EVENT * self._events_kept)
         for tape in past.tapes:
             self.tapes.add(*tape)
@@ -253,9 +253,10 @@ class Feed:
         self._held_from = entry.index
         for touched in entry.result.touched:
             self._symbols[touched.symbol].forget_oldest()
-            self._drop_if_run_out(touched.symbol)
+            self.drop_if_run_out(touched.symbol)
 
-    def _drop_if_run_out(self, symbol: str) -> None:
+    def drop_if_run_out(self, symbol: str) -> None:
+        """Drop the SymbolFeed of a book that is no longer live, unless it has updates."""
         if symbol not in self.exchange.live_books and self._symbols[symbol].has_run_out:
             del self._symbols[symbol]
 

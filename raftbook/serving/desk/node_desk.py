@@ -299,7 +299,7 @@ class NodeVisit(Visit):
                     f"the cluster has feature level {level}, but the tape needs {TAPE_LEVEL}; when all nodes run this "
                     "release, its operator raises the level with `raftbook cluster upgrade`"
                 )
-            channel = TapeChannel(lambda: service.state.blocks)
+            channel = channel._replace(blocks=lambda: service.state.blocks)
         self.follow(place, channel, options._replace(fail=fail))
 
     def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:

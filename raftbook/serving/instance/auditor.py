@@ -37,7 +37,6 @@ from raftbook.serving.instance.books import Books, Breach
 from raftbook.serving.instance.folder import InstanceFolder, Record
 from raftbook.serving.instance.tape_reader import TapeReader, problem_text
 from raftbook.tape.blocks import HASH_BYTES, HASHES_KEPT, Blocks, Tree
-from raftbook.tape.records import encode_books
 from raftbook.vocabulary.types import SECOND_NS
 
 _log = get_logger()
@@ -309,7 +308,7 @@ class Auditor:
             "later_hashes": books.blocks.hashes(breach.block + 1, signed.size),
         }
         files: dict[str, str | bytes] = {
-            "books.json": dumps(msgspec.msgpack.decode(encode_books(books.mirror.exchange))),
+            "books.json": dumps(msgspec.msgpack.decode(books.mirror.held_books())),
             "tape.json": dumps(tape),
             "checkpoint": signed.note.format(),
         }

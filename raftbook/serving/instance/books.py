@@ -15,7 +15,6 @@ from raftbook.notary.checkpoints import digest_text
 from raftbook.records.history.items import trade_id_of
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.mirror import Mirror
-from raftbook.tape.records import encode_books
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.records import Instrument
@@ -150,9 +149,9 @@ class Books:
         due = [voter for voter, witness in self.witnesses.items() if witness.log_index <= up_to]
         if due:
             self.agreed_index = up_to
-            digest = digest_text(self.blocks.place + encode_books(self.mirror.exchange))
+            digests = [digest_text(self.blocks.place + books) for books in self.mirror.signed_forms()]
             for voter in due:
-                (self.agree if self.witnesses.pop(voter).digest == digest else self.differ).append(voter)
+                (self.agree if self.witnesses.pop(voter).digest in digests else self.differ).append(voter)
 
     def count_fill(self, account: str, fill: Mapping[str, object]) -> None:
         """Takes a fill that the books do not lack. It counts if it was compared, and once, although nodes repeat it."""

@@ -1,5 +1,7 @@
 """The desk of an instance: a shard gateway's, with the venue as its one upstream. Books and trades are local.
 
+The instance lacks most books that have ended. It forwards reads and subscriptions of these.
+
 A local client must show the instance's own key, so that other users of the machine cannot trade with it. The venue
 decides what that key may do.
 """
@@ -10,10 +12,12 @@ import asyncio
 import weakref
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import Final, NoReturn
+from typing import Final, Literal, NoReturn, cast
 
+from raftbook.basics.near_names import check_symbol
+from raftbook.client.transport.answers import Answer
 from raftbook.cluster.config.cluster import LimitsConfig
-from raftbook.errors import InvalidCommandError, ProblemError
+from raftbook.errors import InvalidCommandError, NotReadyError, ProblemError
 from raftbook.formats.json import DEFAULT_ACCOUNT, OPERATIONS, value_of_field
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.security.authentication import unauthenticated
@@ -26,10 +30,12 @@ from raftbook.serving.sharding.desk import ShardDesk, ShardVisit
 from raftbook.serving.sharding.shard_map import VENUE, Routed, ShardMap
 from raftbook.serving.sharding.shards import Shards, Upstream
 from raftbook.vocabulary.records import KeyRecord
-from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN
+from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, TradingStatus
 
 REVIEW_S: Final = 0.25
 """How often subscribers are told whether the books are stale."""
+FIND_S: Final = 5.0
+"""How long a subscription waits for a node or the tape, if the instance lacks its symbol."""
 
 
 class _NoMap(ShardMap):
@@ -69,6 +75,7 @@ class InstanceDesk(ShardDesk):
         self.cluster_id = auditor.voters.cluster_id
         self.earlier_cluster_ids = ()
         self._visits: weakref.WeakSet[_InstanceVisit] = weakref.WeakSet()
+        auditor.tape_reader.on_new_books = self._leave_lost_books
         for account in () if key is None or ALL_ACCOUNTS in key.accounts else key.accounts:
             auditor.tape_reader.watch(account)
 
@@ -85,12 +92,38 @@ class InstanceDesk(ShardDesk):
         self._visits.add(visit)
         return visit
 
-    async def tell_staleness(self) -> NoReturn:
-        """Tells subscribers when the books go stale, and when they are confirmed again."""
+    async def reach(self, log_index: int, wait_s: float) -> None:
+        """Waits until the books have this log index. Raises NotReadyError."""
+        reader = self.auditor.tape_reader
+        if not await reader.reach(lambda: reader.feed.index >= log_index, wait_s):
+            raise NotReadyError(f"the books of this instance have not reached log index {log_index}; try again")
+
+    async def ended_book(self, symbol: str, wait_s: float) -> Answer | None:
+        """A node's answer to GET /v1/book, or None if the instance has the book. Raises a 404 problem without either.
+
+        A book that has not ended is never taken from a node. It was just listed, so this waits for the tape.
+        """
+        reader = self.auditor.tape_reader
+        if reader.may_have_ended(symbol):
+            asked = {"depth": "1", "at_least": str(reader.feed.index), "wait_s": str(wait_s)}
+            answer = await self.venue.read(f"/v1/book/{symbol}", asked, wait_s=wait_s)
+            if isinstance(answer.document, dict) and answer.document.get("status") == TradingStatus.ENDED.label:
+                return answer
+            await self.reach(answer.log_index, wait_s)
+        check_symbol(symbol, reader.feed.exchange.books)
+        return None
+
+    def _leave_lost_books(self) -> None:
+        for visit in list(self._visits):
+            visit.leave_lost_books()
+
+    async def review(self) -> NoReturn:
+        """Tells subscribers when the books go stale or are confirmed again, and moves them to local books."""
         while True:
             await asyncio.sleep(REVIEW_S)
             for visit in list(self._visits):
                 visit.tell_staleness()
+                visit.join_local_books()
 
 
 class _InstanceVisit(ShardVisit):
@@ -99,7 +132,11 @@ class _InstanceVisit(ShardVisit):
         self._auditor = desk.auditor
         self._venue = desk.venue.client
         self._delivery = desk.auditor.tape_reader.delivery
+        self._ended_book = desk.ended_book
+        self._markets: dict[Place, tuple[MarketChannel, SubscriptionOptions]] = {}
+        """Each of these subscriptions is local, waits to learn whether its book has ended, or is forwarded."""
         self._local: dict[Place, Subscription] = {}
+        self._finding: dict[Place, asyncio.Task[None]] = {}
         self._was_told_stale = False
 
     def tell_staleness(self, *, is_subscribing: bool = False) -> None:
@@ -110,22 +147,20 @@ class _InstanceVisit(ShardVisit):
 
     @property
     def subscriptions(self) -> Collection[Place]:
-        return [*self._local, *super().subscriptions]
+        return [*self._local, *self._finding, *super().subscriptions]
 
     def place_of(self, channel: Channel) -> Place:
         return channel.key[:2]
 
     def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
-        def fail(problem: Exception) -> None:
-            self.unsubscribe(place)
-            options.fail(problem)
-
         self.unsubscribe(place)
         self.tell_staleness(is_subscribing=True)
-        venue, after, interval_ms = self._venue, options.after, round(1000 * options.interval_s) or None
+        venue, after, interval_ms = self._venue, options.after, _interval_ms(options)
         if isinstance(channel, MarketChannel):
-            options = options._replace(fail=fail)
-            self._local[place] = self._delivery.subscribe(self.caller.name, self.client.outlet, channel, *options)
+            if self._auditor.tape_reader.may_have_ended(channel.symbol):
+                self._find_soon(place, channel, options)
+            else:
+                self._follow_locally(place, channel, options)
         elif isinstance(channel, AccountOrders):
             self.forward(
                 place, VENUE, venue.own_orders(channel.account, symbol=channel.symbol, from_sequence=after), options
@@ -137,9 +172,58 @@ class _InstanceVisit(ShardVisit):
         else:
             raise ProblemError(403, "not_at_instance", "an instance does not pass the tape on; subscribe at a node")
 
+    def _fail(self, place: Place, options: SubscriptionOptions, problem: Exception) -> None:
+        self.unsubscribe(place)
+        options.fail(problem)
+
+    def _follow_locally(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+        ending = options._replace(fail=partial(self._fail, place, options))
+        self._local[place] = self._delivery.subscribe(self.caller.name, self.client.outlet, channel, *ending)
+        self._markets[place] = channel, options
+
+    def _find_soon(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+        self._finding[place] = asyncio.create_task(self._find(place, channel, options))
+        self._markets[place] = channel, options
+
+    async def _find(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+        try:
+            if await self._ended_book(channel.symbol, FIND_S) is None:
+                self._follow_locally(place, channel, options)
+            else:
+                name, interval_ms = cast("Literal['book', 'l3', 'trades']", channel.name), _interval_ms(options)
+                feed = self._venue.feed(name, channel.symbol, from_sequence=options.after, interval_ms=interval_ms)
+                self.forward(place, VENUE, feed, options._replace(fail=partial(self._fail, place, options)))
+            del self._finding[place]
+        except Exception as error:  # noqa: BLE001 (told by `fail`)
+            self._fail(place, options, error)
+
+    def leave_lost_books(self) -> None:
+        """New books lack those that have ended. Their subscribers continue at a node, with a snapshot."""
+        for place in [*self._local]:
+            channel, options = self._markets[place]
+            if not self._auditor.tape_reader.has_book(channel.symbol):
+                self.unsubscribe(place)
+                self._find_soon(place, channel, options._replace(after=None))
+
+    def join_local_books(self) -> None:
+        """No node may stand in for a book that the tape has listed meanwhile, whatever it has said of that book."""
+        for place in self._markets.keys() & self._feeds.keys():
+            channel, options = self._markets[place]
+            if self._auditor.tape_reader.has_book(channel.symbol):
+                self._subscribe(place, channel, options._replace(after=None))
+
     def unsubscribe(self, place: Place) -> int | None:
-        subscription = self._local.pop(place, None)
-        if subscription is None:
-            return super().unsubscribe(place)
-        self._delivery.unsubscribe(subscription)
-        return subscription.position
+        position = super().unsubscribe(place)
+        if place not in self._markets:
+            return position
+        _, options = self._markets.pop(place)
+        if place in self._finding:
+            self._finding.pop(place).cancel()
+        if (subscription := self._local.pop(place, None)) is not None:
+            self._delivery.unsubscribe(subscription)
+            return subscription.position
+        return position or options.after or 0
+
+
+def _interval_ms(options: SubscriptionOptions) -> int | None:
+    return round(1000 * options.interval_s) or None

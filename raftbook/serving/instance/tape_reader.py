@@ -18,7 +18,15 @@ from structlog import get_logger
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
 from raftbook.engine.exchange import Exchange
-from raftbook.errors import NoQuorumError, ProblemError, RaftbookError, TapeError, UnreachableError, UnreadableTapeError
+from raftbook.errors import (
+    NoQuorumError,
+    ProblemError,
+    RaftbookError,
+    SequenceGapError,
+    TapeError,
+    UnreachableError,
+    UnreadableTapeError,
+)
 from raftbook.formats.json.market import ORDERS, TAPE
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.voters import Voters
@@ -31,6 +39,8 @@ _log = get_logger()
 
 EVENTS_KEPT: Final = 100_000
 """How far back local subscribers can resume."""
+ENDED_KEPT: Final = 200
+"""How many of the books that ended last are kept, besides those with a subscriber. Their results often come later."""
 MOST_ACCOUNTS: Final = 50
 """The most accounts whose fills are compared with the tape. Further accounts get a warning."""
 MOST_FILLS: Final = 100_000
@@ -68,6 +78,8 @@ class TapeReader:
         self.is_refuted = False
         """Whether the books must be replaced."""
         self.suspects: deque[Fill] = deque()
+        self.on_new_books: Callable[[], None] = lambda: None
+        """Must end the subscriptions at `delivery` whose symbols the new books lack."""
         self._client = client
         self._voters = voters
         self._accounts: dict[str, None] = {}
@@ -91,6 +103,13 @@ class TapeReader:
     def accounts(self) -> list[str]:
         """Those whose fills are compared with the tape."""
         return [*self._accounts][:MOST_ACCOUNTS]
+
+    def has_book(self, symbol: str) -> bool:
+        return symbol in self.feed.exchange.books
+
+    def may_have_ended(self, symbol: str) -> bool:
+        """Whether the symbol may be that of an ended book, which only the nodes have."""
+        return self.books is not None and self.books.mirror.lacks_books and not self.has_book(symbol)
 
     async def reach(self, condition: Callable[[], bool], timeout_s: float) -> bool:
         """Waits until the books meet the condition. Returns False if they do not in time."""
@@ -149,25 +168,34 @@ class TapeReader:
         self.problem = f"{url}: {problem_text(error)}"
         code = getattr(error, "code", None)
         is_error_page = isinstance(error, ProblemError) and error.status >= 400  # Such as a proxy's, in an outage.
-        if isinstance(error, TapeError) or (code == "unexpected_answer" and not is_error_page):
+        if isinstance(error, TapeError | SequenceGapError) or (code == "unexpected_answer" and not is_error_page):
             self._refute(url, str(error))
         elif code == "sequence_ahead":
             self.is_refuted = True  # Either that node is far behind, or the last one has made up its log index.
 
     @asynccontextmanager
-    async def _subscribed(self, url: str, after: int | None) -> AsyncIterator[StreamConnection]:
+    async def _subscribed(self, url: str, after: int | None, **form: str) -> AsyncIterator[StreamConnection]:
         connection = await self._client.at(url)._streams().open()  # noqa: SLF001 (a Feed would choose its own node)
         try:
             position = {} if after is None else {"from_sequence": after}
-            await connection.send({"op": "subscribe", "channel": TAPE, **position})
+            await connection.send({"op": "subscribe", "channel": TAPE, **position, **form})
             yield connection
         finally:
             connection.abort()
             await connection.close()
 
     async def _follow(self, url: str) -> None:
+        try:
+            await self._follow_with(url, books="live")
+        except ProblemError as problem:
+            if problem.members.get("field") != "books":
+                raise
+            self._following = None
+            await self._follow_with(url)  # The node runs a release before 0.6.0.
+
+    async def _follow_with(self, url: str, **form: str) -> None:
         books = None if self.is_refuted else self.books
-        async with self._subscribed(url, None if books is None else books.index) as connection:
+        async with self._subscribed(url, None if books is None else books.index, **form) as connection:
             if books is None:
                 async with asyncio.timeout(BOOKS_S):
                     books = await self._adopt(url, connection)
@@ -204,6 +232,8 @@ class TapeReader:
         self._fills_after = update.first_sequence - 1
         if books.breach is None:
             self.feed.advance(books.index)
+            for symbol in books.mirror.forget_ended(ENDED_KEPT, self.delivery.symbols):
+                self.feed.drop_if_run_out(symbol)
         self.delivery.changed()
         self._moved.set()
 
@@ -214,9 +244,9 @@ class TapeReader:
         first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
         books = Books(first)
         if (fetcher := self._fetcher()) is None:
-            asking = [self._witness(other, books.index) for other in self._client.urls]
+            asking = [self._witness(other, books) for other in self._client.urls]
         else:
-            asking = [self._witness(fetcher, books.index, voter=voter) for voter in voters.names]
+            asking = [self._witness(fetcher, books, voter=voter) for voter in voters.names]
         books.witnesses = {voter: witness for seen in await asyncio.gather(*asking) for voter, witness in seen.items()}
         books.hear_witnesses(books.index)
         while len(books.agree) < voters.majority:
@@ -230,21 +260,24 @@ class TapeReader:
         if books.breach is not None:
             raise books.breach.error
         books.witnesses.clear()
+        books.mirror.forget_ended()  # The voters' digests may not cover them.
         self.books, self.is_refuted, self._fills_after = books, False, books.index
         self.feed.restore(books.mirror.exchange, books.index)
+        self.on_new_books()
         self.delivery.start_again()
         self._moved.set()
         _log.info("books taken", url=url, log_index=books.index, same_at=sorted(books.agree))
         return books
 
-    async def _witness(self, url: str, at_least: int, **whose: str) -> dict[str, Witness]:
+    async def _witness(self, url: str, books: Books, **whose: str) -> dict[str, Witness]:
         """Maps each voter that has signed this node's answer to what it has signed. Empty without such an answer."""
+        name, at_least = "live_books" if books.mirror.began_live else "books", books.index
         with suppress(RaftbookError, TimeoutError, KeyError, ValueError):
             async with asyncio.timeout(WITNESS_S):
-                asked = {"books": "true", "at_least": str(at_least), **whose}
+                asked = {name: "true", "at_least": str(at_least), **whose}
                 answer = await self._client.at(url).get("/v1/checkpoint", asked)
             signed, voters = Checkpoint.parse(str(answer.document)), self._voters()
-            witness = Witness(int(signed.extensions["log_index"]), signed.extensions["books"])
+            witness = Witness(int(signed.extensions["log_index"]), signed.extensions[name])
             if signed.cluster_id == voters.cluster_id and witness.log_index >= at_least:
                 return dict.fromkeys(voters.signers(signed.note), witness)
         return {}

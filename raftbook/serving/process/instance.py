@@ -112,7 +112,7 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
     door = door_with(routes, partial(with_node_headers, desk, name))
     app = Entrance([door], partial(admit, desk), AllowedOrigins(lambda: [listen], listen), RequestCounts(), ())
     server = BoundedServer(lambda _: app, desk.limits)
-    auditing, telling = asyncio.create_task(auditor.run()), asyncio.create_task(desk.tell_staleness())
+    auditing, telling = asyncio.create_task(auditor.run()), asyncio.create_task(desk.review())
     try:
         give_up_at = asyncio.get_running_loop().time() + FIRST_BOOKS_S
         while not (auditor.has_confirmed or auditing.done()):

@@ -10,10 +10,10 @@ from typing import Final
 
 from raftbook.errors import TapeError
 from raftbook.notary.checkpoints import digest_text
+from raftbook.queries.markets import public_books
 from raftbook.records.feed import TapeChannel
 from raftbook.records.feed.accounts import account_event_to_json
 from raftbook.serving.instance.books import Books, Snapshot, Update, Witness, read_message
-from raftbook.tape.records import encode_books
 from raftbook.trials.simulation.mix import random_of
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
@@ -46,7 +46,8 @@ class SimulatedInstance:
         try:
             books = self._books = self._books or self._take_books(node)
             if hears and witness.state.index >= books.index:
-                digest = digest_text(witness.state.blocks.place + encode_books(witness.state.exchange))
+                signed = public_books(witness.state, only_live=books.mirror.began_live or books.mirror.lacks_books)
+                digest = digest_text(witness.state.blocks.place + signed)
                 books.witnesses.setdefault(witness.node_id, Witness(witness.state.index, digest))
             if node.state.index >= books.index:
                 self._take_tape(books, node)
@@ -54,6 +55,8 @@ class SimulatedInstance:
             raise InvariantError(f"an instance raises a false alarm: {error}") from error
         require(books.breach is None, f"an instance finds a breach: {books.breach and books.breach.error}")
         require(not books.differ, f"an instance has other books than {books.differ}")
+        if not books.witnesses and books.mirror.forget_ended():
+            self._cluster.checks.recoveries["an instance forgets an ended book"] += 1
         size = min(books.blocks.tree.size, witness.state.blocks.tree.size)
         trees = books.blocks.tree_at(size), witness.state.blocks.tree_at(size)
         require(None in trees or trees[0] == trees[1], f"an instance has another root than {witness.node_id}")
@@ -61,7 +64,8 @@ class SimulatedInstance:
     def _take_books(self, node: SimulatedNode) -> Books:
         self._cluster.checks.recoveries["an instance takes books"] += 1
         assert node.feed is not None
-        return Books(read_message(TapeChannel(lambda: node.state.blocks).snapshot(node.feed).message, Snapshot))
+        channel = TapeChannel(lambda: node.state.blocks, wants_live=True)
+        return Books(read_message(channel.snapshot(node.feed).message, Snapshot))
 
     def _take_tape(self, books: Books, node: SimulatedNode) -> None:
         assert node.feed is not None

@@ -21,6 +21,7 @@ RECOVERIES: Final = (
     "an instrument is archived",
     "an instance takes books",
     "an instance follows the tape",
+    "an instance forgets an ended book",
 )
 _REFUSALS_OF_ORDERS: Final = ("order_rejected", "list_rejected", "cancel_rejected", "replace_rejected")
 

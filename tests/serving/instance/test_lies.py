@@ -167,9 +167,9 @@ async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
 
 async def test_books_that_a_majority_has_signed_earlier_do_not_count(venue):
     client = await venue.client(next(iter(venue.nodes)))
-    old = await client.signed("/v1/checkpoint", {"books": "true"}, await client.voters())
+    old = await client.signed("/v1/checkpoint", {"live_books": "true"}, await client.voters())
     venue.enter("tick")
-    answer_for_all(venue, "/v1/checkpoint", lambda text: old if "\nbooks " in text else text)
+    answer_for_all(venue, "/v1/checkpoint", lambda text: old if "\nlive_books " in text else text)
     instance = await venue.instance(waits=False)
     await assert_stalled(instance)
     assert instance.auditor.tape_reader.books is None

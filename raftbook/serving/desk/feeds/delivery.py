@@ -509,6 +509,10 @@ class Delivery:
     def has_subscribers(self) -> bool:
         return bool(self._groups)
 
+    def symbols(self) -> set[str]:
+        """The symbols that have a subscriber of book, l3 or trades. O(groups)."""
+        return {group.channel.symbol for group in self._groups.values() if isinstance(group.channel, MarketChannel)}
+
     def changed(self) -> None:
         """Called when the feed has new updates."""
         if not self._groups:

@@ -94,7 +94,7 @@ def replay(
     for node_id, other in states.items():
         require(other.to_snapshot() == snapshot, f"{node_id} has another state than the log gives")
     _compare(state.exchange, naive)
-    require(mirror is None or encode_books(mirror.exchange) == encode_books(state.exchange), "a mirror has other books")
+    require(mirror is None or encode_books(state.exchange) in mirror.signed_forms(), "a mirror has other books")
     events.update({f"step: {step.name.lower()}": count for step, count in naive.steps_taken.items()})
     return commands, events
 

@@ -10,7 +10,6 @@ from typing import Any, Final, cast
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.basics.near_names import check_symbol
 from raftbook.errors import InvalidNoteError, NotReadyError, ProblemError, VenueFaultError
 from raftbook.formats.json import Json
 from raftbook.notary.checkpoints import Checkpoint
@@ -79,6 +78,7 @@ class InstanceHandlers(ForwardingHandlers):
         """`cluster` is the venue's answer to GET /v1/cluster."""
         super().__init__(desk.shards, desk.limits)
         self._last_cluster = cluster
+        self._instance = desk
         self._venue = desk.venue
         self._auditor = desk.auditor
 
@@ -152,16 +152,16 @@ class InstanceHandlers(ForwardingHandlers):
 
     # What is local.
 
-    async def _book(self, _: Request, query: Query) -> Copy:
+    async def _book(self, _: Request, query: Query) -> Copy | HttpAnswer:
         reader, at_least, wait_s = self._auditor.tape_reader, query["at_least"], query["wait_s"]
         if at_least is not None and "consistency" in query:
             malformed("at_least", "cannot be combined with consistency; leave one of them out")
         if query["consistency"] == "linearizable":
             asked = {"consistency": "linearizable", "wait_s": str(wait_s)}
             at_least = (await self._venue.read("/v1/cluster", asked, wait_s=wait_s)).log_index
-        if not await reader.reach(lambda: reader.feed.index >= (at_least or 0), wait_s):
-            raise NotReadyError(f"the books of this instance have not reached log index {at_least}; try again")
-        check_symbol(query["symbol"], reader.feed)
+        await self._instance.reach(at_least or 0, wait_s)
+        if (ended := await self._instance.ended_book(query["symbol"], wait_s)) is not None:
+            return HttpAnswer(ended.document, ended.log_index)  # It is empty, so level and depth change nothing.
         return read_book(lambda: reader.feed, query)
 
     async def _alive(self, _: Request, __: Query) -> HttpAnswer:

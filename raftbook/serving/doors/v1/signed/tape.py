@@ -31,8 +31,10 @@ _OF_CHECKPOINT: Final = (
         "Random hex digits. The note repeats them, which proves that it is new. It also names the consistency.",
     ),
     integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
-    flag_parameter("books", "Also sign the log index, and the SHA-256 of the books there."),
+    flag_parameter("books", "Also sign the log index, and the SHA-256 of all books there, also the ended ones."),
+    flag_parameter("live_books", "Also sign the log index, and the SHA-256 of the live books there."),
 )
+_ONLY_LIVE: Final = {"books": False, "live_books": True}
 _FROM: Final = integer_parameter("from", "The first block to return. Blocks count from 0.", default=0)
 
 
@@ -47,15 +49,16 @@ class TapeHandlers(SigningHandlers):
     async def checkpoint(self, request: Request, query: Query) -> Response:
         """A checkpoint of the tape, signed by this node: the number of sealed blocks, and the root of their tree.
 
-        A linearizable read seals the open block, once its second has passed. `books` and `hashes_from` may wait for
+        A linearizable read seals the open block, once its second has passed. A digest of books or hashes may wait for
         other large reads.
         """
         voters, state = await self.settle(query), self._reads.state
         work = 0
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
-        if query["books"] in TRUE:
-            work += public_books_size(state)
+        work += sum(
+            public_books_size(state, only_live=live) for name, live in _ONLY_LIVE.items() if query[name] in TRUE
+        )
         cluster_id, log_index = voters.cluster_id, 0
 
         def begin() -> Iterator[bytes]:
@@ -86,8 +89,10 @@ class TapeHandlers(SigningHandlers):
         def write() -> Iterator[bytes]:
             if first is not None:
                 extensions.update(hashes_from=first, hashes=digest_text(_hashes(blocks, first, size)))
-            if query["books"] in TRUE:
-                extensions.update(log_index=state.index, books=digest_text(blocks.place + public_books(state)))
+            for name, only_live in _ONLY_LIVE.items():
+                if query[name] in TRUE:
+                    digest = digest_text(blocks.place + public_books(state, only_live=only_live))
+                    extensions.update({"log_index": state.index, name: digest})
             yield checkpoint_text(cluster_id, size, tree.root, **extensions).encode()
 
         return write()

@@ -57,6 +57,7 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
         *_CHANNEL,
         integer_parameter("from_sequence", "The last sequence that the client knows."),
         integer_parameter("interval_ms", "The least time between two messages.", minimum=50, maximum=10_000),
+        choice_parameter("books", "Which books the snapshot of the tape has.", ("all", "live")),
     ),
     "unsubscribe": by_name(*_CHANNEL),
     "ping": {},
@@ -173,6 +174,8 @@ def read_fields(frame: Frame) -> dict[str, Any]:
 
 def channel_in(fields: Mapping[str, Any]) -> Channel:
     name, symbol, account = fields["channel"], fields["symbol"], fields["account"]
+    if name != TAPE and fields.get("books") is not None:
+        malformed("books", f"only the channel tape takes it; leave it out for {name}")
     if name in (ORDERS, BALANCES, POSITIONS) and account is None:
         malformed("account", f"missing; name the account whose {name} you want")
     if name in (BALANCES, POSITIONS):
@@ -190,7 +193,7 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
     if name == TAPE:
         if symbol is not None:
             malformed("symbol", "the tape has all instruments; leave it out")
-        return TapeChannel()
+        return TapeChannel(wants_live=fields.get("books") == "live")
     if symbol is None:
         malformed("symbol", f'missing; name the instrument, as in {{"channel":"{name}","symbol":"ACME"}}')
     return MarketChannel(name, symbol)

@@ -1,0 +1,135 @@
+"""An instance keeps few of the books that have ended, and answers for all of them."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.errors import ProblemError
+from raftbook.serving.doors.v1.stream import requests
+from raftbook.serving.instance import tape_reader
+from raftbook.serving.instance.tape_reader import TapeReader
+from tests.serving.instance.conftest import Venue, refusal
+from tests.serving.instance.test_lies import answer_for_all, assert_sound
+from tests.tape.venue import FUNDS, traded_contract
+
+
+def ended(symbol):
+    return *traded_contract(symbol), f"status {symbol} ended"
+
+
+def held(instance):
+    return list(instance.auditor.tape_reader.feed.exchange.books)
+
+
+def warnings(logs):
+    return [log for log in logs if log["log_level"] == "warning"]
+
+
+@pytest.fixture
+async def at_level_6(tmp_path, stack):
+    venue = Venue(tmp_path, stack, is_upgraded=False)
+    venue.enter("level 6")
+    venue.enter(*FUNDS, *ended("OLD"))
+    venue.leader.enter_keys()
+    return await venue.open()
+
+
+async def test_an_instance_answers_for_an_ended_instrument_as_a_node_does(venue):
+    venue.enter(*FUNDS, *ended("OLD"))
+    instance = await venue.instance()
+    assert (held(instance), instance.auditor.tape_reader.books.mirror.began_live) == (["ACME"], True)
+    clients = instance.client, await venue.client(instance.source)
+    for path, query in (
+        ("/v1/book/OLD", {}),
+        ("/v1/book/OLD", {"level": "3", "depth": "5"}),
+        ("/v1/trades/OLD", {}),
+        ("/v1/fills", {"account": "alice", "symbol": "OLD"}),
+        ("/v1/positions", {"account": "alice"}),
+    ):
+        here, there = [(await client.get(path, query)).document for client in clients]
+        assert here == there != []
+    feeds = {name: [client.feed(name, "OLD") for client in clients] for name in ("book", "l3", "trades")}
+    for here, there in feeds.values():
+        assert await anext(here) == await anext(there)
+    venue.enter("settle OLD 1")
+    here, there = [await anext(feed) for feed in feeds["book"]]
+    assert (here, here["settlement_price"]) == (there, "1.00")
+    assert await anext(instance.client.feed("book", "OLD", from_sequence=here["sequence"] - 1)) == here
+    order = {"op": "new", "symbol": "OLD", "account": "alice", "side": "buy", "price": "0.5", "quantity": "1"}
+    assert (await instance.client.submit(order))["reason"] == "instrument_ended"
+    assert await refusal(instance.client.book("NONE")) == (404, "unknown_symbol")
+    with pytest.raises(ProblemError, match="there is no instrument NONE"):
+        await anext(instance.client.feed("book", "NONE"))
+    await venue.trade(1)
+    assert (await assert_sound(instance, venue))["unchecked"] == []
+
+
+async def test_it_keeps_the_last_ended_books_and_those_with_subscribers(venue, monkeypatch):
+    monkeypatch.setattr(tape_reader, "ENDED_KEPT", 3)
+    monkeypatch.setattr(tape_reader, "EVENTS_KEPT", 1)
+    venue.enter(*FUNDS, *traded_contract("SEEN"))
+    instance = await venue.instance()
+    reader = instance.auditor.tape_reader
+    async with instance.client.local_book("SEEN") as local:
+        venue.enter("status SEEN ended")
+        for number in range(10):
+            venue.enter(*ended(f"Q{number}"))
+        await asyncio.sleep(4)
+        assert held(instance) == list(reader.feed) == ["ACME", "SEEN", "Q7", "Q8", "Q9"]
+        assert (await assert_sound(instance, venue))["found_fills"] == 10
+        reader.leave("it must take new books", has_lied=True)
+        await asyncio.sleep(1)
+        venue.enter("settle SEEN 1")
+        await asyncio.sleep(1)
+        assert (held(instance), local.sequence) == (["ACME"], venue.leader.state.exchange.books["SEEN"].sequence)
+
+
+async def test_a_book_that_the_tape_has_not_brought_yet_is_not_taken_from_a_node(venue, monkeypatch):
+    venue.enter(*FUNDS, *ended("OLD"))
+    instance = await venue.instance()
+    reader, late = instance.auditor.tape_reader, []
+    with monkeypatch.context() as lagging:
+        lagging.setattr(reader, "_take_tape", lambda *update: late.append(update))
+        venue.enter(*traded_contract("NEW"), *traded_contract("LIED"), "status LIED closed")
+        answer_for_all(venue, "/v1/book/LIED", lambda text: text.replace('"closed"', ' "ended"'))
+        feeds = [instance.client.feed("book", symbol) for symbol in ("NEW", "LIED")]
+        reads = [*map(asyncio.ensure_future, (instance.client.book("NEW"), *map(anext, feeds)))]
+        await asyncio.sleep(0.5)
+    assert [read.done() for read in reads] == [False, False, True]
+    for update in late:
+        reader._take_tape(*update)
+    await asyncio.gather(*reads, asyncio.sleep(0.5))
+    assert reader.delivery.symbols() == {"NEW", "LIED"}
+
+
+@pytest.mark.parametrize("level_before", [6, 7])
+async def test_the_level_rises_and_a_book_ends_between_the_snapshot_and_its_witnesses(
+    at_level_6, monkeypatch, level_before
+):
+    venue, witness = at_level_6, TapeReader._witness
+    venue.enter(f"level {level_before}", *traded_contract("NEXT"))
+    meanwhile = [("level 7", "status NEXT ended", "settle OLD 1")]
+
+    def later(*arguments, **whose):
+        if meanwhile:
+            venue.enter(*meanwhile.pop())
+        return witness(*arguments, **whose)
+
+    monkeypatch.setattr(TapeReader, "_witness", later)
+    with capture_logs() as logs:
+        instance = await venue.instance()
+    assert instance.auditor.tape_reader.books.mirror.began_live == (level_before == 7)
+    assert (warnings(logs), held(instance)) == ([], ["ACME"])
+
+
+async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7(at_level_6, monkeypatch):
+    monkeypatch.delitem(requests._PARAMETERS["subscribe"], "books")
+    with capture_logs() as logs:
+        instance = await at_level_6.instance()
+        at_level_6.enter("level 7", "settle OLD 1")
+        instance.auditor.tape_reader.leave("it must resume")
+        await at_level_6.trade(1)
+    assert (warnings(logs), (await assert_sound(instance, at_level_6))["checked_trades"]) == ([], 1)

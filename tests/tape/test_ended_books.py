@@ -1,0 +1,112 @@
+"""A mirror needs no book that has ended, and still checks what it can know of them."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from raftbook.engine import Side
+from raftbook.errors import TapeBreachError, TapeError
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import (
+    Added,
+    Sequence,
+    decode_books,
+    decode_tape,
+    encode_books,
+    encode_live_books,
+    size_of_books,
+)
+from raftbook.vocabulary.event_bytes import encode_plain
+from tests.tape.test_mirror import life
+from tests.tape.venue import FUNDS, Venue, traded_contract
+from tests.tiers import seeds
+
+
+def aged(level=7):
+    """Of its three books, the one in the middle has ended. It still has holders."""
+    venue = Venue()
+    venue.enter(f"level {level}", *FUNDS, *traded_contract("OLD"), "status OLD ended", *traded_contract("NEW"))
+    return venue, venue.machine.exchange
+
+
+def live_mirror(exchange):
+    return Mirror(encode_live_books(exchange), exchange.log_index, exchange.time)
+
+
+def test_the_live_books_have_their_places_and_look_at_no_other():
+    venue, exchange = aged()
+    live = decode_books(encode_live_books(exchange))
+    assert ([book.instrument.symbol for book in live.books], live.places, live.count) == (["ACME", "NEW"], [0, 2], 3)
+    venue.enter("settle OLD 1")
+    venue.enter("tick")
+    visits = exchange.catalog.ended_visits
+    assert (decode_books(encode_live_books(exchange)), size_of_books(exchange, only_live=True)) == (live, 3)
+    assert (exchange.catalog.ended_count, exchange.catalog.ended_visits) == (1, visits)
+
+
+@pytest.mark.parametrize(("level", "trades"), [(6, [0, 1, 1]), (7, [0, 0, 1])])
+def test_all_books_keep_their_form_and_no_byte_changes_when_one_is_archived(level, trades):
+    venue, exchange = aged(level)
+    venue.enter("settle OLD 1")
+    venue.enter("tick")
+    before = encode_books(exchange)
+    _, books = msgspec.msgpack.decode(before)
+    assert [len(book[-1]) for book in books] == trades
+    venue.enter("tick", after_s=31 * 86_400)
+    assert (exchange.books["OLD"].has_dropped_trades, encode_books(exchange)) == (level == 7, before)
+
+
+@pytest.mark.parametrize("level", [5, 7])
+@pytest.mark.parametrize("seed", seeds(10, quick=1))
+def test_a_mirror_that_forgets_each_book_at_its_end_follows_the_tape(seed, level):
+    mirror = None
+    for machine, result in life(seed + 3, 150, level):
+        if mirror is None or result.log_index == 100:
+            mirror = live_mirror(machine.exchange)
+        elif result.tape:
+            mirror.apply(result.log_index, result.timestamp, result.tape)
+            mirror.forget_ended()
+    assert mirror.lacks_books
+    assert mirror.held_books() == encode_live_books(machine.exchange)
+
+
+@pytest.mark.parametrize(
+    ("forge", "breach"),
+    [
+        (lambda result, old, new: [Added(1, 9, Side.BUY, 5, 1, 1), result, old, new], "has ended"),
+        (lambda result, old, new: [result, old, new, Sequence(3, 1)], "does not exist"),
+        (lambda result, old, new: [result, new, old], "not in order"),
+        (lambda result, old, new: [old, result, new], "not in order"),
+        (lambda result, old, new: [result, old, old, new], "not in order"),
+        (lambda result, _, new: [result, new], "does not exist"),
+        (lambda result, old, new: [result, replace(old, sequence=1), new], "a result belongs to no book"),
+        (lambda result, old, new: [result, result, old, new], "goes back"),
+        (lambda result, old, new: [result, old, replace(new, sequence=1)], "other records"),
+    ],
+)
+def test_a_book_that_the_mirror_lacks_can_get_only_sequences_and_results(forge, breach):
+    venue, exchange = aged()
+    mirror, other = live_mirror(exchange), live_mirror(exchange)
+    entry = venue.enter("settle OLD 1", "alice buy 1 OLD @ 0.50 id=late", "alice buy 1 NEW @ 7 id=high")
+    assert [one.symbol for one in other.apply(entry.log_index, entry.timestamp, entry.tape).touched] == ["NEW"]
+    with pytest.raises(TapeBreachError, match=breach):
+        mirror.apply(entry.log_index, entry.timestamp, encode_plain(forge(*decode_tape(entry.tape))))
+
+
+@pytest.mark.parametrize("line", ["status OLD trading", "limits OLD max_quantity=5", "bob buy 1 OLD @ 0.10 id=x"])
+def test_an_ended_book_never_comes_back(line):
+    (venue, exchange), unended = aged(), Venue()
+    unended.enter("level 7", *FUNDS, *traded_contract("OLD"), "status OLD trading")
+    entry = unended.enter(line)
+    for mirror in (venue.mirror(), live_mirror(exchange)):
+        with pytest.raises(TapeBreachError, match="has ended"):
+            mirror.apply(entry.log_index, entry.timestamp, entry.tape)
+
+
+@pytest.mark.parametrize("places", [[0], [0, 0], [2, 0], [0, 3], None])
+def test_books_with_impossible_places_are_refused(places):
+    books = decode_books(encode_live_books(aged()[1]))
+    with pytest.raises(TapeError, match="places"):
+        Mirror(encode_plain(replace(books, places=places)), 0, 0)
