@@ -439,3 +439,26 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     lines = ["Dividend on GOLD: q11.50 USD", "RACE-ANN corrected: Ann took a short cut-8.00 USD", f"{TITLE}3.20 USD"]
     await expect(trader.locator("#adjustment-rows tr")).to_contain_text(lines)
     await fits_a_phone(trader, "balances")
+
+
+async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list(venue: str, page: Page):
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        client.submit_many([{"op": "add_asset", "asset": "USD", "decimals": 2}])  # An earlier test may have added it.
+        steps = {**CONTRACT, "floor_price": "0", "cap_price": "1"}, {"op": "set_status", "status": "ended"}
+        client.submit_many([{**step, "symbol": f"OLD{number}"} for number in range(101) for step in steps])
+    asked: list[str] = []
+    page.on("request", lambda request: asked.append(request.url))
+    await open_with_key(page, f"{venue}/admin#settle", "operator")
+    await expect(page.get_by_role("link", name="OLD100")).to_be_visible()
+    await expect(page.get_by_role("link", name="OLD0")).to_have_count(0)
+    await page.get_by_role("searchbox").fill("OLD0")
+    await expect(page.get_by_role("link", name="OLD0")).to_be_visible()
+    await page.get_by_role("link", name="Instruments").click()
+    await page.get_by_label("Show ended").check()
+    await page.get_by_role("searchbox").fill("OLD0")
+    await expect(page.get_by_role("row").filter(has_text="OLD0")).to_be_visible()
+    await page.goto(f"{venue}/#OLD0")
+    await expect(page.locator("#instrument-name")).to_have_text("OLD0")
+    await page.click("#instrument")
+    await expect(page.locator(".market-row[data-symbol=OLD0]")).to_contain_text("ended", ignore_case=True)
+    assert [url for url in asked if re.search(r"all=true|/v1/(tickers|questions|accounts/\w+)$", url)] == []

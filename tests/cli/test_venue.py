@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from cli.common import confirmation
 from cli.main import app
+from raftbook.client import RaftbookClient
 from tests.cli.served_node import served_node
 from tests.support.contracts import CONTRACTS, TITLE, XETRA, trade
 
@@ -160,3 +161,19 @@ def test_match_runs_a_schedule_and_pays_a_contract():
     assert f'from 0.00 to 1.00 "{TITLE}"' in told
     assert "limits changed POWER: max_quantity 5" in told
     assert "alice got 1000.00 USD, profit 40.00" in told
+
+
+def test_commands_reach_an_ended_instrument_without_the_list_of_all(run, monkeypatch):
+    run("instrument add OLD,price_decimals=2,quantity_decimals=0,quote_asset=USD,floor_price=-5,cap_price=5")
+    run("submit --side buy --quantity 1 --symbol OLD --price -1 --account alice --client-order-id old")
+    monkeypatch.delattr(RaftbookClient, "_read_all")
+    run("instrument status OLD ended --yes")
+    assert '"ended"' in run("instruments --symbol OLD").stdout
+    assert "OLD" not in run("account show alice --ended 0").stdout
+    assert "at most 1000" in run("question list --ended 1001", 2).stderr
+    for command in (
+        "submit --side buy --quantity 1 --symbol OLD --price -1",
+        "submit --side buy --quantity 1 --symbol RAIN --price 0.01 --client-order-id old",
+    ):
+        tried, real = (documents(run(f"{command} --account alice {flag}", 1))[0] for flag in ("--dry-run", ""))
+        assert tried["reason"] == real["reason"] != "unknown_symbol"

@@ -331,6 +331,13 @@ class TestReads:
         assert tickers["orders_accepted"] == 2
         assert set(tickers["log_indexes"]) == {"north", "south"}
 
+    async def test_of_one_symbol_need_only_its_shard(self, market):
+        market.links["north"].is_cut = True
+        (listed,) = (await market.http.get("/v1/instruments?symbol=BETA")).json()
+        (ticker,) = (await market.http.get("/v1/tickers?symbol=BETA")).json()["tickers"]
+        assert (listed["shard"], ticker["symbol"]) == ("south", "BETA")
+        assert (await market.http.get("/v1/instruments?symbol=NONE")).json()["code"] == "unknown_symbol"
+
     async def test_of_balances_name_their_shard(self, market):
         for shard, asset in (("north", "USD"), ("south", "EUR")):
             async with RaftbookClient(f"http://{shard}:1", transport=market.links[shard]) as node:
