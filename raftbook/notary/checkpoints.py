@@ -14,6 +14,7 @@ lines. With them, no node can speak for another, or replay what a majority once 
     log_index 5831            a log index, and
     books 0n9T…               the SHA-256 of the books there, and of their place in the tape
     live_books Hc2e…          the same, without the books that have ended
+    books_from 5829           in `books`, those that have ended after this log index still have their trades
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from itertools import islice, takewhile
 from typing import NamedTuple
 
@@ -99,9 +99,9 @@ def indication_of(state: State, symbol: str) -> Indication:
     return state.exchange.indication(symbol)
 
 
-def public_books(state: State, *, only_live: bool) -> bytes:
+def public_books(state: State, *, only_live: bool, just_ended: Container[str] = ()) -> bytes:
     """The books, encoded as a mirror of the tape begins with them. `public_books_size` says how large this read is."""
-    return encode_live_books(state.exchange) if only_live else encode_books(state.exchange)
+    return encode_live_books(state.exchange) if only_live else encode_books(state.exchange, just_ended=just_ended)
 
 
 def public_books_size(state: State, *, only_live: bool) -> int:

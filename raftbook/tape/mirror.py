@@ -119,7 +119,18 @@ class Mirror:
     It `began_live` if its first books were only the live ones.
     """
 
-    __slots__ = ("_account", "_books", "_count", "_ended", "_request", "_shown", "_writer", "began_live", "exchange")
+    __slots__ = (
+        "_account",
+        "_books",
+        "_count",
+        "_ended",
+        "_ended_at_first",
+        "_request",
+        "_shown",
+        "_writer",
+        "began_live",
+        "exchange",
+    )
 
     def __init__(self, books: bytes, log_index: int, time: int) -> None:
         """Begin with the PublicBooks at this log index. Raises the errors of `apply`."""
@@ -154,6 +165,7 @@ class Mirror:
             self._count = place
             self._restore(book)
         self._count = count
+        self._ended_at_first = len(self._ended)
 
     @property
     def lacks_books(self) -> bool:
@@ -162,12 +174,17 @@ class Mirror:
     def signed_forms(self) -> list[bytes]:
         """The bytes of which a voter with the same books signs a digest.
 
-        The form with all books depends on the feature level, which the tape does not tell. So there may be two.
+        Among all books, the trades of the ended ones depend on the voter's feature level, and on what it remembers. The
+        tape tells neither, so there may be several forms.
         """
         if self.began_live or self.lacks_books:
             return [encode_live_books(self.exchange, self._count)]
-        levels = [TAPE_LEVEL, ARCHIVE_LEVEL] if self._ended else [TAPE_LEVEL]
-        return [encode_books(self.exchange, level) for level in levels]
+        forms = [encode_books(self.exchange, TAPE_LEVEL)]
+        if self._ended:
+            forms.append(encode_books(self.exchange, ARCHIVE_LEVEL))
+        if just_ended := set(list(self._ended)[self._ended_at_first :]):
+            forms.append(encode_books(self.exchange, ARCHIVE_LEVEL, just_ended))
+        return forms
 
     def held_books(self) -> bytes:
         """The PublicBooks that it has, with their places."""

@@ -5,7 +5,7 @@ Prices and quantities are integers in the instrument's units. `book` counts the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Final
 
 import msgspec
@@ -129,17 +129,18 @@ def is_live(book: OrderBook) -> bool:
     return book.phase != codes.ENDED or book.bids.best is not None or book.asks.best is not None
 
 
-def encode_books(exchange: Exchange, level: int | None = None) -> bytes:
+def encode_books(exchange: Exchange, level: int | None = None, just_ended: Container[str] = ()) -> bytes:
     """All PublicBooks, as at the exchange's feature level or at `level`. O(instruments + shown orders).
 
     From ARCHIVE_LEVEL on, an ended book has no trades. So no byte changes when it is archived, which no tape tells.
+    Those that have `just_ended` keep their trades, as in a mirror that began before their end.
     """
     has_all_trades = (level or exchange.feature_level) < ARCHIVE_LEVEL
     exchange.catalog.count_walk()
     books = (
         _archived_book(book)
         if isinstance(book, bytes)
-        else _public_book(book, has_trades=has_all_trades or is_live(book))
+        else _public_book(book, has_trades=has_all_trades or is_live(book) or book.symbol in just_ended)
         for book in exchange.catalog.stored.values()
     )
     return encode_plain((exchange.writer.last_trade_id, [Raw(encode_plain(book)) for book in books]))

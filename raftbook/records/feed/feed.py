@@ -214,6 +214,10 @@ class Feed:
         """Oldest first. KeyError for an unknown symbol. O(count)."""
         return [decode_trade(trade) for trade in self.exchange.books[symbol].trades[-count:]]
 
+    def ended_after(self, index: int) -> set[str]:
+        """The symbols that have ended after this log index, as far as it remembers. O(symbols that it keeps)."""
+        return {symbol for symbol, symbol_feed in self._symbols.items() if symbol_feed.ended_index > index}
+
     def resting_order_count(self, symbol: str) -> int:
         """Of both sides. KeyError for an unknown symbol. O(1)."""
         book = self.exchange.books[symbol]

@@ -80,12 +80,14 @@ class SymbolFeed:
     Before the first event after a snapshot, `log_time` is that of the snapshot.
     """
 
-    __slots__ = ("_huge_until", "_last_trade", "_latest", "_updates", "log_time", "sequence")
+    __slots__ = ("_huge_until", "_last_trade", "_latest", "_updates", "ended_index", "log_time", "sequence")
 
     def __init__(self, latest: Touched | None, log_time: tuple[int, int], last_trade: bytes | None) -> None:
         """`latest` is the symbol as it is now, None before its first event."""
         self.sequence = 0 if latest is None else latest.last_sequence
         self.log_time = log_time
+        self.ended_index = 0
+        """The log index at which it saw the instrument end, or 0."""
         self._latest = latest
         self._huge_until = 0
         """The last sequence of the latest update that is too large to be sent."""
@@ -110,6 +112,8 @@ class SymbolFeed:
                 "again from a snapshot"
             )
         self._updates.append(FeedUpdate(touched, log_time, self._latest, self._last_trade))
+        if touched.phase == ENDED and self._updates[-1].changes_status:
+            self.ended_index = log_time[0]
         self._latest = touched
         if touched.last_sequence - self.sequence > most_events:
             self._huge_until = touched.last_sequence

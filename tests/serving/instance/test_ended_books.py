@@ -8,9 +8,12 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.errors import ProblemError
+from raftbook.notary.checkpoints import Checkpoint, digest_text
 from raftbook.serving.doors.v1.stream import requests
 from raftbook.serving.instance import tape_reader
 from raftbook.serving.instance.tape_reader import TapeReader
+from raftbook.tape.mirror import Mirror
+from raftbook.tape.records import encode_books
 from tests.serving.instance.conftest import Venue, refusal
 from tests.serving.instance.test_lies import answer_for_all, assert_sound
 from tests.tape.venue import FUNDS, traded_contract
@@ -123,6 +126,23 @@ async def test_the_level_rises_and_a_book_ends_between_the_snapshot_and_its_witn
         instance = await venue.instance()
     assert instance.auditor.tape_reader.books.mirror.began_live == (level_before == 7)
     assert (warnings(logs), held(instance)) == ([], ["ACME"])
+
+
+async def test_voters_sign_the_books_of_an_earlier_instance_which_drops_no_trades(venue):
+    venue.enter(*FUNDS, *traded_contract("NEXT"), *ended("OLD"))
+    state, first = venue.leader.state, venue.leader.state.index
+    mirror = Mirror(encode_books(state.exchange), first, state.exchange.time)
+    venue.enter("status NEXT ended", "settle OLD 1", *ended("BRIEF"))
+    for entry in venue.leader.feed.tapes.after(first, 1 << 20)[0]:
+        mirror.apply(*entry)
+    client = await venue.client(next(iter(venue.nodes)))
+    note = await client.signed("/v1/checkpoint", {"books": "true", "at_least": str(first)}, await client.voters())
+    digest = digest_text(state.blocks.place + encode_books(mirror.exchange, level=6))
+    assert Checkpoint.parse(note).extensions == {
+        "books": digest,
+        "books_from": str(first),
+        "log_index": str(state.index),
+    }
 
 
 async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7(at_level_6, monkeypatch):

@@ -12,12 +12,14 @@ from starlette.responses import Response
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
 from raftbook.notary.checkpoints import checkpoint_text, digest_text
 from raftbook.queries.markets import public_books, public_books_size
+from raftbook.queries.venue import feature_level_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
 from raftbook.serving.doors.v1.http.endpoint import HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
+from raftbook.vocabulary.types import ARCHIVE_LEVEL
 
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
@@ -89,13 +91,24 @@ class TapeHandlers(SigningHandlers):
         def write() -> Iterator[bytes]:
             if first is not None:
                 extensions.update(hashes_from=first, hashes=digest_text(_hashes(blocks, first, size)))
+            if just_ended := self._just_ended(query):
+                extensions.update(books_from=query["at_least"])
             for name, only_live in _ONLY_LIVE.items():
                 if query[name] in TRUE:
-                    digest = digest_text(blocks.place + public_books(state, only_live=only_live))
+                    digest = digest_text(blocks.place + public_books(state, only_live=only_live, just_ended=just_ended))
                     extensions.update({"log_index": state.index, name: digest})
             yield checkpoint_text(cluster_id, size, tree.root, **extensions).encode()
 
         return write()
+
+    def _just_ended(self, query: Query) -> set[str]:
+        """The ended books whose trades count for the digest of all books.
+
+        An instance before 0.6.0 names its snapshot with `at_least`, and keeps the trades of books that end afterwards.
+        """
+        if query["books"] not in TRUE or not query["at_least"] or feature_level_of(self._reads.state) < ARCHIVE_LEVEL:
+            return set()
+        return self._reads.feed.ended_after(query["at_least"])
 
     @read_endpoint(
         "/v1/tape/blocks",
