@@ -43,6 +43,7 @@ def test_the_live_books_have_their_places_and_look_at_no_other():
     venue.enter("tick")
     visits = exchange.catalog.ended_visits
     assert (decode_books(encode_live_books(exchange)), size_of_books(exchange, only_live=True)) == (live, 3)
+    assert size_of_books(exchange, only_live=False) == 3 + 101  # So a child encodes all books of an old venue.
     assert (exchange.catalog.ended_count, exchange.catalog.ended_visits) == (1, visits)
 
 

@@ -30,7 +30,7 @@ MORE_QUERIES = {
     "/v1/instruments": ["all=true"],
     "/v1/questions": ["question=Q0"],
     "/v1/ranking": [""],
-    "/v1/checkpoint": ["books=true"],
+    "/v1/checkpoint": ["live_books=true"],  # All books are left to a child, here and in the channel `tape`.
     "/v1/dry-run": ["op=correct_trade&trade_id=1", "op=correct_question&question=Q0&winner=B"],
     "/api/v3/exchangeInfo": ["symbolStatus=TRADING"],
 }
@@ -114,7 +114,7 @@ async def work_with(ended: int) -> dict[str, Work]:
     async with serve(app) as url:
         for channel in _CHANNEL[0].schema["enum"]:
             async with counted(f"channel {channel}"), open_stream(url, max_size=None) as stream:
-                for fields in ({}, {"symbol": "S0"}, {"account": "alice"}):
+                for fields in ({"books": "live"}, {}, {"symbol": "S0"}, {"account": "alice"}):
                     if (message := await stream.ask("subscribe", channel=channel, **fields))["type"] != "error":
                         break
                 assert message["type"] == "snapshot"
