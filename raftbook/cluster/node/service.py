@@ -453,7 +453,7 @@ class NodeService:
     def collect_metrics(self) -> Iterator[Metric]:
         """For Prometheus."""
         exchange = self.state.exchange
-        statuses = Counter(book.status for book in exchange.live_books.values())
+        statuses = Counter([book.status for book in exchange.live_books.values()])
         statuses[TradingStatus.ENDED] += exchange.catalog.ended_count
         unpaid = [book.listing.contract for book in exchange.timetable.unpaid]
         figures = NodeFigures(
