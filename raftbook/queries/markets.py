@@ -147,9 +147,13 @@ def is_corrected(state: State, trade_id: int) -> bool:
 def all_corrected(state: State) -> tuple[list[int], list[str]]:
     """The ids of the trades that were taken back, and the contracts whose result was corrected. O(adjustments)."""
     records = state.exchange.adjustments.records
-    names = {one.question or one.symbol for one in records if one.trade_id is None} - {None}
-    contracts = [one for one in state.exchange.instruments.values() if (one.question or one.symbol) in names]
-    return [one.trade_id for one in records if one.trade_id is not None], [one.symbol for one in contracts]
+    questions, symbols = state.exchange.catalog.questions, []
+    for one in records:
+        if one.question is not None:
+            symbols += questions[one.question]
+        elif one.trade_id is None and one.symbol is not None:
+            symbols.append(one.symbol)
+    return [one.trade_id for one in records if one.trade_id is not None], list(dict.fromkeys(symbols))
 
 
 def result_of(state: State, symbol: str) -> int | None:

@@ -15,7 +15,13 @@ from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, OrderStatus
 from tests.support.documented_commands import reader, steps_of
-from tests.support.earlier_release import WITH_LEVEL_3, WITH_LEVEL_5, WITHOUT_LEVELS, install_earlier_release
+from tests.support.earlier_release import (
+    WITH_LEVEL_3,
+    WITH_LEVEL_5,
+    WITH_LEVEL_6,
+    WITHOUT_LEVELS,
+    install_earlier_release,
+)
 from tests.support.sample_orders import ACME
 from tests.support.waiting import until
 from tests.system.clients import Clients, new_order
@@ -84,7 +90,11 @@ async def gets_its_history_from_the_others(cluster, node_id):
     assert answer.headers["Raftbook-Complete-From"] == "0"
 
 
-@pytest.mark.parametrize("commit", [WITHOUT_LEVELS, WITH_LEVEL_3], ids=lambda commit: commit[:7])
+@pytest.mark.parametrize(
+    "commit",
+    [WITHOUT_LEVELS, WITH_LEVEL_3, pytest.param(WITH_LEVEL_6, marks=pytest.mark.long)],
+    ids=lambda commit: commit[:7],
+)
 async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_level_is_raised(commit, tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", commit)
     before, after = steps_of(PAGE)
@@ -106,7 +116,7 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
                         verification = await verification_of_all(clients.at(second))
                         assert verification.agree, verification
                         states = {history.node_id: history.state for history in verification.histories}
-                        older = "none" if commit == WITHOUT_LEVELS else "older_release"
+                        older = {WITHOUT_LEVELS: "none", WITH_LEVEL_3: "older_release"}.get(commit, "ready")
                         assert states == {first: "ready", second: "ready", leader: older}
                 await asyncio.to_thread(reading.follow, after)
                 await clients.progress()
@@ -114,7 +124,7 @@ async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_
             answered = sorted(attempt.answered_at for attempt in attempts if attempt.outcome == "definite")
             gap_s = max(later - earlier for earlier, later in pairwise(answered))
             print(f"{len(clients.records)} commands, all answered; longest time between two answers: {gap_s:.2f} s")
-            assert_equal(await pasts(cluster), is_complete=commit == WITH_LEVEL_3)
+            assert_equal(await pasts(cluster), is_complete=commit != WITHOUT_LEVELS)
             (log, *_) = await check_against_logs(cluster, clients)
         assert log.state.exchange.feature_level == NEWEST_LEVEL
         assert list(log.state.exchange.nodes) == cluster.node_ids

@@ -118,6 +118,8 @@ def old_row(order_id: int) -> str:
 
 def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
     """The places of the postings with one of the keys (None: any), and a class whose bit is set in `classes`."""
+    if keys is not None and len(keys) == 1:
+        row = _narrowed(row, min(keys))
     places: list[int] = []
     last: i64 = NONE
     at: i64
@@ -131,6 +133,17 @@ def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
                 last = place
                 places.append(place)
     return places
+
+
+def _narrowed(row: bytes, key: int) -> bytes:
+    """The postings whose two high bytes fit the key. On an old venue, a row has millions of others."""
+    high, out = (key << _KEY_SHIFT).to_bytes(_POSTING_BYTES, "little")[2:], BytesWriter()
+    at = row.find(high)
+    while at >= 0:
+        if at % _POSTING_BYTES == 2:
+            out.write(row[at - 2 : at + 2])
+        at = row.find(high, at + 1)
+    return out.getvalue()
 
 
 def summary_of(row: bytes, place: i64) -> bytes:
