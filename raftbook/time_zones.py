@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import re
+import zoneinfo
 from bisect import bisect_left
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 from difflib import get_close_matches
 from functools import cache, lru_cache
+from pathlib import Path
 from typing import Final
-from zoneinfo import ZoneInfo, available_timezones
+
+import tzdata
 
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import Command, SetSchedule
 from raftbook.vocabulary.fields import LAST_OFFSET_FROM_S, OFFSETS, Offset
-from raftbook.vocabulary.types import DAY_NS, DAY_S, SECOND_NS
+from raftbook.vocabulary.records import Schedule
+from raftbook.vocabulary.types import DAY_NS, DAY_S, MAX_INTEGER, SECOND_NS
 
 _DAYS_AHEAD: Final = 3_654
 """Ten years."""
@@ -44,13 +50,14 @@ def offset_at(offsets: Sequence[Offset], second: int) -> int:
     return begun[-1].offset_s if begun else 0
 
 
-def has_other_offsets(command: SetSchedule, now_ns: int) -> bool:
-    """Whether its offsets differ from those of its zone at some time in the next year."""
-    name, given, now_s = command.time_zone, command.offsets or (), now_ns // SECOND_NS
-    if name is None or not given:
+def has_other_offsets(schedule: SetSchedule | Schedule, now_ns: int) -> bool:
+    """Whether its offsets differ from those of its zone at some time in the next year, before its end."""
+    name, given, now_s = schedule.time_zone, schedule.offsets or (), now_ns // SECOND_NS
+    if name is None or not given or name not in _zones():
         return False
     own = () if name == "UTC" else _offsets(name, now_ns // DAY_NS)
-    changes = [offset.from_s for offset in (*given, *own) if now_s < offset.from_s < now_s + 366 * DAY_S]
+    until_s = min(now_s + 366 * DAY_S, (schedule.end_time or MAX_INTEGER) // SECOND_NS)
+    changes = [offset.from_s for offset in (*given, *own) if now_s < offset.from_s < until_s]
     return any(offset_at(given, second) != offset_at(own, second) for second in (now_s, *changes))
 
 
@@ -67,13 +74,30 @@ def warning_of_days(command: SetSchedule) -> str | None:
 
 @cache
 def _zones() -> frozenset[str]:
-    return frozenset(available_timezones() - {"localtime"})
+    return frozenset(zoneinfo.available_timezones() - {"localtime"})
+
+
+def _newest_rules(name: str) -> zoneinfo.ZoneInfo:
+    """From the system or the package tzdata, whichever is newer. Python would prefer the system, however old it is."""
+    folders = [*map(Path, zoneinfo.TZPATH), Path(tzdata.__file__).with_name("zoneinfo")]
+    newest = max((folder for folder in folders if (folder / name).is_file()), key=_version_of)
+    with (newest / name).open("rb") as file:
+        return zoneinfo.ZoneInfo.from_file(file, name)
+
+
+def _version_of(folder: Path) -> str:
+    """Such as 2026a, or empty if the folder does not say. macOS has it in +VERSION."""
+    for name in ("tzdata.zi", "+VERSION"):
+        with suppress(OSError), (folder / name).open(encoding="latin-1") as file:
+            if found := re.search(r"\d{4}[a-z]+", file.readline()):
+                return found[0]
+    return ""
 
 
 @lru_cache(maxsize=64)
 def _offsets(name: str, today: int) -> tuple[Offset, ...]:
     """From yesterday on. It looks once a week, since no offset lasts for a shorter time."""
-    zone = ZoneInfo(name)
+    zone = _newest_rules(name)
 
     def of_zone(second: int) -> int:
         offset = datetime.fromtimestamp(second, zone).utcoffset()

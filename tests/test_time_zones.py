@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from zoneinfo import ZoneInfo
+from importlib.resources import files
 
 import pytest
 
+from raftbook import time_zones
 from raftbook.engine import Offset, SetSchedule
 from raftbook.errors import InvalidCommandError
 from raftbook.time_zones import with_offsets
@@ -18,7 +19,7 @@ from raftbook.vocabulary.types import DAY_S, SECOND_NS
     [("Australia/Lord_Howe", 2027), ("Africa/Casablanca", 2012), ("Asia/Kathmandu", 1985), ("Pacific/Apia", 2010)],
 )
 def test_the_offsets_are_those_of_the_zone_for_ten_years(name, year):
-    zone, now_s = ZoneInfo(name), int(datetime(year, 1, 1, tzinfo=UTC).timestamp())
+    zone, now_s = time_zones._newest_rules(name), int(datetime(year, 1, 1, tzinfo=UTC).timestamp())
     offsets = with_offsets(SetSchedule("ACME", name), now_s * SECOND_NS).offsets
     assert len(offsets) > 1
     ends = [*(offset.from_s for offset in offsets[1:]), now_s + 3_652 * DAY_S]
@@ -36,3 +37,14 @@ def test_offsets_that_are_given_stay():
 def test_an_unknown_zone_gets_the_nearest_name(name):
     with pytest.raises(InvalidCommandError, match="did you mean Europe/Berlin"):
         with_offsets(SetSchedule("ACME", name), 0)
+
+
+@pytest.mark.parametrize(("version", "offset_h"), [("2001a", 9), ("unknown", 9), ("2999a", 4)])
+def test_the_newer_of_the_systems_zones_and_tzdata_counts(version, offset_h, tmp_path, monkeypatch):
+    (tmp_path / "Asia").mkdir()
+    (tmp_path / "Asia/Tokyo").write_bytes(files("tzdata").joinpath("zoneinfo/Asia/Dubai").read_bytes())
+    (tmp_path / "tzdata.zi").write_text(f"# version {version}\n")
+    monkeypatch.setattr("zoneinfo.TZPATH", (str(tmp_path),))
+    monkeypatch.setattr(time_zones, "_offsets", time_zones._offsets.__wrapped__)
+    (offset,) = with_offsets(SetSchedule("ACME", "Asia/Tokyo"), 18 * 10**17).offsets
+    assert offset.offset_s == offset_h * 3_600

@@ -14,7 +14,9 @@ from raftbook.vocabulary.commands import FIRST_LEVELS, SetAccountLimits
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, SECOND_NS
 
 Json = Mapping[str, Any]
-MarketReason = Literal["halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out"]
+MarketReason = Literal[
+    "halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out", "zone_changed"
+]
 ClusterReason = Literal[
     "no_quorum",
     "no_leader",
@@ -55,7 +57,7 @@ def need(reason: ClusterReason, detail: str, node_id: str | None = None) -> dict
     return {"reason": reason, "detail": detail, **({} if node_id is None else {"node": node_id})}
 
 
-def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
+def needs_of(instrument: Json, now_ns: int, *, has_other_offsets: bool = False) -> Iterator[dict[str, str]]:
     """Yields what an instrument, as GET /v1/instruments has it, waits for an operator to do."""
     symbol, status, schedule = instrument["symbol"], instrument["status"], instrument.get("schedule", {})
     offsets, until_ns = schedule.get("offsets", ()), min(now_ns + _YEAR_NS, schedule.get("end_time", MAX_INTEGER))
@@ -77,10 +79,17 @@ def needs_of(instrument: Json, now_ns: int) -> Iterator[dict[str, str]]:
             "the offsets of its time zone run out within a year; enter its schedule again",
         ),
         "holidays_run_out": (
-            status != "ended" and "phases" in schedule and last_holiday < yesterday,
+            status != "ended" and "phases" in schedule and last_holiday < yesterday and until_ns > now_ns + 30 * DAY_NS,
             "its last holiday has passed; enter its schedule again, with the next holidays or with none",
         ),
     }
+    needs["zone_changed"] = (
+        has_other_offsets and status != "ended" and not needs["offsets_run_out"][0],
+        (
+            f"this node has other rules for {schedule.get('time_zone')} than the schedule, so it may open at the wrong "
+            "hour; update tzdata on all nodes, and enter the schedule again without offsets"
+        ),
+    )
     question = instrument.get("question", "")
     for reason, (applies, detail) in needs.items():
         if applies and not question:

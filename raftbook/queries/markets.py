@@ -173,6 +173,10 @@ def trades_known_until(state: State, symbol: str, assumed: int) -> int:
 # --- Schedules --------------------------------------------------------------------------------------------------------
 
 
+def schedule_of(state: State, symbol: str) -> Schedule | None:
+    return state.exchange.schedule(symbol)
+
+
 class Outlook(NamedTuple):
     """What an instrument will do after `time`, if no command comes.
 

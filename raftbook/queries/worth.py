@@ -33,11 +33,11 @@ class Held(NamedTuple):
     positions: dict[str, int]
 
 
-def held_by(state: State, account: str) -> Held:
-    """Returns the balances of an account, and its open positions. O(live books)."""
-    positions = {}
-    for symbol, book in state.exchange.live_books.items():
-        contract = book.listing.contract
+def held_by(state: State, account: str, contracts: Iterable[str]) -> Held:
+    """Returns the balances of an account, and its open positions in these contracts."""
+    positions, books = {}, state.exchange.live_books
+    for symbol in contracts:
+        contract = books[symbol].listing.contract if symbol in books else None
         if contract is not None and (position := contract.positions.get(account)) and position.quantity:
             positions[symbol] = position.quantity
     return Held({one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}, positions)
@@ -168,7 +168,7 @@ class AccountWorth(NamedTuple):
 
 
 def account_worth(state: State, account: str, prices: Prices) -> AccountWorth:
-    held = held_by(state, account)
+    held = held_by(state, account, state.exchange.live_books)
     return AccountWorth(
         prices.worth(prices.amounts(held)),
         {asset: prices.worth({asset: amount}) for asset, amount in held.balances.items()},

@@ -90,8 +90,8 @@ class Guests:
 
     async def join(self, symbols: Sequence[str], price: Decimal | None, quantity: Decimal | None) -> None:
         """Checks all that was asked for, and enters nothing. Raises a RaftbookError."""
-        listed = await self._instruments()
         for symbol in symbols:
+            listed = await self._instruments(symbol) or await self._instruments(None)  # The others give a near name.
             check_symbol(symbol, listed)
             instrument = instrument_from(listed[symbol])
             if listed[symbol]["status"] == TradingStatus.ENDED.label:
@@ -169,7 +169,7 @@ class Guests:
         for reason, report in refusals.items():
             self._tell_once(f"an order in {symbol} was refused: {report.get('detail', reason)}", reason, symbol)
         if refusals:  # Its limits may have changed.
-            market.instrument = instrument_from((await self._instruments())[symbol])
+            market.instrument = instrument_from((await self._instruments(symbol))[symbol])
 
     async def leave(self) -> None:
         """Cancels the quotes. Where that fails, the guard does it."""
@@ -197,8 +197,8 @@ class Guests:
         positions = await self._client.positions(account=account, symbol=instrument.symbol, **self._fresh())
         return Holdings(free, positions[0]["quantity"] if positions else "0")
 
-    async def _instruments(self) -> dict[str, dict[str, object]]:
-        return {one["symbol"]: dict(one) for one in await self._client.instruments(include_ended=True)}
+    async def _instruments(self, symbol: str | None) -> dict[str, dict[str, object]]:
+        return {one["symbol"]: dict(one) for one in await self._client.instruments(symbol=symbol)}
 
     async def _last_trade(self, symbol: str) -> Trade | None:
         return next(iter(await self._client.trades(symbol, limit=1, **self._fresh())), None)

@@ -159,6 +159,16 @@ class Operator:
         self.check()
         assert self.unit("n2", "NRestarts") == "1"
 
+    def hang(self) -> None:
+        """Two nodes that hang; the third has no majority meanwhile"""
+        before = {node_id: self.unit(node_id, "MainPID") for node_id in FOUNDERS}
+        for node_id in ("n1", "n3"):
+            self.nodes[node_id].run(f"kill -STOP {before[node_id]}")
+        for node_id in ("n1", "n3"):
+            self.wait_for_warning(node_id, "Watchdog timeout")
+        self.check()
+        assert [node_id for node_id in FOUNDERS if self.unit(node_id, "MainPID") == before[node_id]] == ["n2"]
+
     def reboot(self) -> None:
         """A reboot of each machine; the network of n3 comes late"""
         self.nodes["n1"].reboot()
@@ -175,7 +185,7 @@ class Operator:
     def rebuild(self) -> None:
         """Damaged files"""
         damage = "printf damage | dd of=$(ls /var/lib/raftbook/n3/log-* | head -1) bs=1 seek=200 conv=notrunc"
-        self.nodes["n3"].run(f"systemctl stop raftbook@n3; {damage}; systemctl start raftbook@n3")
+        self.nodes["n3"].run(f"systemctl stop raftbook@n3; {damage}; ! systemctl start raftbook@n3")
         self.wait_for_warning("n3", "raftbook node rebuild")
         self.follow(self.nodes["n3"], "rebuild")
         self.check()
@@ -326,7 +336,7 @@ class Operator:
 
 
 THIS_RELEASE: Final = (
-    *(Operator.set_up, Operator.kill, Operator.reboot, Operator.rebuild),
+    *(Operator.set_up, Operator.kill, Operator.hang, Operator.reboot, Operator.rebuild),
     *(Operator.join, Operator.join_behind_nat, Operator.remove, Operator.replace),
     *(Operator.renew, Operator.copy_history, Operator.restore, Operator.recover),
 )

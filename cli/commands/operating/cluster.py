@@ -12,7 +12,7 @@ import typer
 from cli.commands.operating import consequences, upgrade
 from cli.common import options
 from cli.common.access import Access, talk
-from cli.common.confirmation import Yes, ask_first
+from cli.common.confirmation import Yes, ask_first, will_ask
 from cli.common.diagnosis import needs_at, reasons_of_absence, sentence_about, why_no_quorum
 from cli.common.notes import collect, print_note
 from cli.display.errors import ExitCode, WrongUsageError, sentence_of, tell
@@ -103,6 +103,8 @@ def upgrade_(*, yes: Yes = False, access: Access, output: options.Output = None)
         level = upgrade.level_after_upgrade(before := await upgrade.read_cluster(client))
         if level < NEWEST_LEVEL:
             tell(f"the nodes run an older release, which ends at feature level {level}; install this one there first")
+        for warning in () if will_ask(yes) else upgrade.about_archive(before["feature_level"], level):
+            tell(warning)
         report = await _submit(client, {"op": "raise_level", "level": level})
         if report["status"] == "accepted" and "account_limits" in before:
             await _set_limits(client, report["log_index"])

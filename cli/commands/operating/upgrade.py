@@ -94,6 +94,17 @@ def _use(usage: Json, limit: str) -> int:
     return int(usage["open_orders" if limit == "max_open_orders" else "allowance_held"])
 
 
+def about_archive(old: int, new: int) -> list[str]:
+    """What the step between these two levels does to ended instruments, and to instances of earlier releases."""
+    warning = (
+        "Participants' instances of releases before 0.6.0 go on, but get no trades of ended instruments. They load "
+        "every instrument that was ever listed, so in time they fail to start. Ask participants to install this "
+        "release, which opens their folders."
+    )
+    of_trades = "Ended instruments will be archived. Their trades are then kept only as long as the history keeps them."
+    return [of_trades, warning] if TAPE_LEVEL <= old < ARCHIVE_LEVEL <= new else []
+
+
 async def consequence(client: RaftbookClient) -> str | None:
     """What the upgrade will do, for `ask_first`."""
     cluster = await read_cluster(client)
@@ -103,12 +114,7 @@ async def consequence(client: RaftbookClient) -> str | None:
             f"This raises the feature level from {old} to {new}. Its rules apply to all orders from then on, and no "
             "node can go back to an older release. This cannot be undone."
         )
-        if TAPE_LEVEL <= old < ARCHIVE_LEVEL <= new:
-            sentences.append(
-                "Participants' instances of releases before 0.6.0 go on, but get no trades of ended instruments. They "
-                "load every instrument that was ever listed, so in time they fail to start. Ask participants to "
-                "install this release, which opens their folders."
-            )
+        sentences += about_archive(old, new)
         if absent := [node["id"] for node in cluster["nodes"] if not node["reachable"]]:
             sentences.append(f"These nodes are down, and cannot return with an older release: {', '.join(absent)}.")
     if changes := await changes_of(client, cluster):

@@ -19,8 +19,10 @@ from raftbook.vocabulary.events import Indication
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.records import Instrument
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Raise it when the rows below change, or the bytes in an EntryResult. A node ignores results of another version."""
+_WITH_ENDED_SYMBOLS: Final = 1
+"""This version can be read too. The release that wrote it needs all symbols, so it must not read the later one."""
 
 
 class _TouchedRow(NamedTuple):
@@ -92,7 +94,7 @@ def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryR
 
 def decode_recent(raw: bytes, state: StateMachine) -> FeedPast:
     """Its `results` include those of the reports. Raises ValueError if the bytes were not written for `state`."""
-    if raw[:1] != bytes([VERSION]):
+    if raw[:1] not in (bytes([VERSION]), bytes([_WITH_ENDED_SYMBOLS])):
         raise ValueError("another release has written them in another form")
     stored = msgspec.msgpack.decode(memoryview(raw)[1:], type=_Stored)  # Its DecodeError is a ValueError.
     if stored.chain_digest != state.chain_digest:

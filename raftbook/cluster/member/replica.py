@@ -27,6 +27,9 @@ class ReplicaObserver(Protocol):
     def applied(self, index: int) -> None:
         """Everything up to `index` is applied, or came with a snapshot."""
 
+    def still_executing(self) -> None:
+        """Called now and then in the middle of a long entry. It must not read the state."""
+
     def decoded(self, state: StateMachine) -> None:
         """`state`, of a snapshot from a peer, is perhaps the next that is `restored`. From any thread, and before
         anything is applied to it: whatever takes long is better done now than then.
@@ -86,7 +89,11 @@ class Replica:
         self._observer.restored(self.state.exchange.watermarks)
         self._observer.applied(index)
 
+    def _still_executing(self) -> None:
+        self._on_long_work()
+        self._observer.still_executing()
+
     def _begin_with_state(self) -> None:
-        self.state.exchange.writer.on_long_work = self._on_long_work
+        self.state.exchange.writer.on_long_work = self._still_executing
         for origin, watermark in self.state.exchange.watermarks.items():
             self._intake.advance(origin, watermark)

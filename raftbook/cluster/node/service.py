@@ -112,6 +112,7 @@ class NodeService:
         random_source: random.Random,
         clock: Callable[[], float] = time.monotonic,
         wall_clock_ns: Callable[[], int] = time.time_ns,
+        on_long_work: Callable[[], None] | None = None,
         log_worker: Worker | None = None,
         new_history: Callable[..., HistoryKeeper] = HistoryKeeper,
         new_submissions: Callable[..., Submissions] = Submissions,
@@ -128,6 +129,7 @@ class NodeService:
         self._wall_clock_ns = wall_clock_ns
         self._random = random_source
         self._on_failure = on_failure
+        self._on_long_work = on_long_work
         self._folder = folder
         self._measurements = Measurements()
         self._disk_watch = DiskWatch(folder.disk, config.limits.storage_reserve_bytes)
@@ -491,6 +493,10 @@ class NodeService:
 
     def decoded(self, state: StateMachine) -> None:
         """Nothing needs to be prepared."""
+
+    def still_executing(self) -> None:
+        if self._on_long_work is not None:
+            self._on_long_work()
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
         self.submissions.restored(watermarks)

@@ -17,6 +17,7 @@ from structlog import get_logger
 
 from raftbook.basics.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.basics.listening import ListenAddress
+from raftbook.basics.supervisor import Supervisor
 from raftbook.cluster.config.checks import check_founding_admin, limits_other_than_configured, other_than_configured
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.own_names import loopback_warning
@@ -100,7 +101,9 @@ def run(
             )
         opened.callback(folder.close)
         runner = opened.enter_context(asyncio.Runner(loop_factory=new_event_loop))
-        return runner.run(_serve(config, node_id, folder, tls, api_listener, peer_listener, until, stays=stays))
+        supervisor = opened.enter_context(contextlib.closing(Supervisor(os.environ)))
+        listeners = api_listener, peer_listener
+        return runner.run(_serve(config, node_id, folder, tls, *listeners, until, stays=stays, supervisor=supervisor))
 
 
 def require_assertions() -> None:
@@ -164,6 +167,7 @@ async def _serve(
     until: Callable[[NodeService], bool] | None,
     *,
     stays: bool,
+    supervisor: Supervisor,
 ) -> int:
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(halt_on_unhandled)
@@ -173,7 +177,9 @@ async def _serve(
     except OSError as error:
         raise ListenAddress.for_clients(node_id, node.api, node.listen_host).failure(error) from error
     random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
-    service = NodeService(config, node_id, folder, on_failure=halt, random_source=random_source)
+    service = NodeService(
+        config, node_id, folder, on_failure=halt, random_source=random_source, on_long_work=supervisor.ping
+    )
     service.tls = tls
     transport = transport_of(service, folder, peer_listener, tls)
     with without_looks():
@@ -202,6 +208,7 @@ async def _serve(
         applied_index=service.state.index,
         origin=folder.origin,
     )
+    supervisor.started()
     log_assets(config.assets)
     comparing = asyncio.create_task(_log_differences(service), name="configuration")
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")

@@ -127,6 +127,9 @@ class WatchedReplica:
         if self._node.feed is not None:
             self._node.feed.advance(index)
 
+    def still_executing(self) -> None:
+        """A simulated node has no watchdog."""
+
     def decoded(self, state: StateMachine) -> None:
         check_level(self._node, state)
 

@@ -13,7 +13,14 @@ from raftbook.errors import ProblemError
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
-from raftbook.queries.venue import api_keys_of, assets_of, fee_accounts_of, quote_assets_of
+from raftbook.queries.listings import live_symbols
+from raftbook.queries.venue import (
+    api_keys_of,
+    assets_of,
+    fee_accounts_of,
+    instruments_of,
+    quote_assets_of,
+)
 from raftbook.queries.worth import Held, Medians, held_by
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.sums import came_in_by_account
@@ -80,7 +87,15 @@ class GroupHandlers(Handlers):
 
         async def read() -> HttpAnswer:
             turn = self._desk.slices.turn
-            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held_by, turn)
+            contracts: dict[int, list[str]] = {}
+
+            def held(state: State, account: str) -> Held:
+                instruments = instruments_of(state)
+                if (count := len(instruments)) not in contracts:  # A contract may be added between two slices.
+                    contracts[count] = [symbol for symbol in live_symbols(state) if instruments[symbol].is_contract]
+                return held_by(state, account, contracts[count])
+
+            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
             prices = await prices_in(asset, self._desk, self._medians)
             valuation = Valuation(prices, set(fee_accounts_of(self._reads.state)))
             totals = await self._reads.history.ask(FindCameIn(log_index), Totals, timeout_s=_HISTORY_WAIT_S)

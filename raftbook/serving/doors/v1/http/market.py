@@ -24,6 +24,7 @@ from raftbook.queries.markets import (
     kept_trades,
     listing_of,
     recent_trades,
+    schedule_of,
     shown_orders_of,
     status_of,
     ticker_of,
@@ -52,6 +53,7 @@ from raftbook.serving.doors.v1.reading.query import (
 from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.serving.server.formats.slices import Items
 from raftbook.state_machine import StateMachine
+from raftbook.time_zones import has_other_offsets
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -259,9 +261,10 @@ def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Readin
 
     async def read() -> HttpAnswer:
         state, now, needs = desk.reads.state, desk.reads.log_time_now, [*first]
-        listed, log_index = [listing_of(state, symbol, now) for symbol in current_symbols(state)], state.index
-        for count, write in enumerate(listed, 1):
-            needs += needs_of(write(), now)
+        listed = [(listing_of(state, symbol, now), schedule_of(state, symbol)) for symbol in current_symbols(state)]
+        log_index = state.index
+        for count, (write, schedule) in enumerate(listed, 1):
+            needs += needs_of(write(), now, has_other_offsets=schedule is not None and has_other_offsets(schedule, now))
             if count % _SLICE_LISTINGS == 0:
                 await desk.slices.turn()
         return HttpAnswer(Items(once_for_a_question(needs), lambda need: need), log_index)

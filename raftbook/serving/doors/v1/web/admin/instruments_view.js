@@ -36,6 +36,7 @@ const NEEDS = {
   },
   offsets_run_out: { text: ({ schedule }) => `Its offsets of ${schedule?.time_zone} run out within a year. Save the schedule again.`, actions: { "Edit schedule": editSchedule } },
   holidays_run_out: { text: () => "Its last holiday has passed. Enter the next holidays, or remove the old ones.", actions: { "Edit schedule": editSchedule } },
+  zone_changed: { text: ({ schedule }) => `This node has other rules for ${schedule?.time_zone}. Update tzdata on all nodes, and save the schedule again.`, actions: { "Edit schedule": editSchedule } },
 };
 
 /** @param {Venue} venue @returns {View} */

@@ -1,0 +1,35 @@
+"""What a process tells systemd."""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import socket
+from contextlib import closing, suppress
+
+import pytest
+
+from raftbook.basics.supervisor import Supervisor
+
+
+@pytest.mark.parametrize(
+    ("variables", "pings"),
+    [({"WATCHDOG_USEC": "30000000"}, 2), ({}, 0), ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "1"}, 0)],
+)
+async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variables, pings, monkeypatch):
+    monkeypatch.setattr(faulthandler, "enable", lambda _: None)  # pytest has its own.
+    name, now_s, heard = f"raftbook-test-{os.getpid()}", 0, []
+    environ = {"NOTIFY_SOCKET": f"@{name}", **variables}
+    with (
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd,
+        closing(Supervisor(environ, lambda: now_s)) as own,
+    ):
+        systemd.bind(f"\0{name}")
+        own.started()
+        now_s = 3
+        for _ in range(100):
+            own.ping()
+        with suppress(BlockingIOError):
+            while True:
+                heard.append(systemd.recv(99, socket.MSG_DONTWAIT))
+    assert (heard, environ) == ([b"READY=1", *[b"WATCHDOG=1"] * pings], {})
