@@ -10,10 +10,9 @@ from contextlib import suppress
 from datetime import datetime
 from difflib import get_close_matches
 from functools import cache, lru_cache
+from importlib.resources import files
 from pathlib import Path
 from typing import Final
-
-import tzdata
 
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import Command, SetSchedule
@@ -79,7 +78,7 @@ def _zones() -> frozenset[str]:
 
 def _newest_rules(name: str) -> zoneinfo.ZoneInfo:
     """From the system or the package tzdata, whichever is newer. Python would prefer the system, however old it is."""
-    folders = [*map(Path, zoneinfo.TZPATH), Path(tzdata.__file__).with_name("zoneinfo")]
+    folders = [*map(Path, zoneinfo.TZPATH), Path(str(files("tzdata.zoneinfo")))]
     newest = max((folder for folder in folders if (folder / name).is_file()), key=_version_of)
     with (newest / name).open("rb") as file:
         return zoneinfo.ZoneInfo.from_file(file, name)

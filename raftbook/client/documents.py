@@ -762,7 +762,9 @@ class Need(TypedDict):
     """
 
     symbol: str
-    reason: Literal["halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out"]
+    reason: Literal[
+        "halted", "volatility_auction", "not_settled", "offsets_run_out", "holidays_run_out", "zone_changed"
+    ]
     detail: str
     question: NotRequired[str]
 
@@ -780,6 +782,7 @@ class OperatorNeed(TypedDict):
         "not_settled",
         "offsets_run_out",
         "holidays_run_out",
+        "zone_changed",
         "no_quorum",
         "no_leader",
         "unreachable",

@@ -33,9 +33,12 @@ def with_terms(state: State, command: CorrectTrade, trade: Trade) -> CorrectTrad
     return with_trade(command, trade, state.exchange.instruments[trade.symbol])
 
 
-def kept_trade(state: State, trade_id: int) -> Trade | None:
-    """The trade, if a live book still keeps it. O(live books)."""
-    for book in state.exchange.live_books.values():
+def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade | None:
+    """The trade, if a live book still keeps it, or one that `is_ended` and not archived. O(these books)."""
+    catalog = state.exchange.catalog
+    for book in (catalog.book(symbol) for _, _, symbol in catalog.waiting) if is_ended else catalog.live.values():
+        if not book.trades or decode_trade(book.trades[-1]).trade_id < trade_id:
+            continue
         place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
         if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:
             return trade

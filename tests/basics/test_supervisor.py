@@ -10,6 +10,9 @@ from contextlib import closing, suppress
 import pytest
 
 from raftbook.basics.supervisor import Supervisor
+from raftbook.engine import CancelAll, Side
+from tests.engine.exchanges import ACME, limit
+from tests.support.memory_node import MemoryNode
 
 
 @pytest.mark.parametrize(
@@ -33,3 +36,12 @@ async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variable
             while True:
                 heard.append(systemd.recv(99, socket.MSG_DONTWAIT))
     assert (heard, environ) == ([b"READY=1", *[b"WATCHDOG=1"] * pings], {})
+
+
+async def test_a_node_shows_life_during_a_long_command():
+    node, pings = MemoryNode(), []
+    node._on_long_work = lambda: pings.append(node.state.index)
+    node.execute(ACME, *[limit("alice", f"b{number}", Side.BUY, 100, 1) for number in range(1_000)])
+    assert (len(node.state.exchange.orders()), pings) == (1_000, [])
+    node.execute(CancelAll("alice"))
+    assert pings

@@ -149,7 +149,7 @@ class Catalog:
         """Add a row of a snapshot."""
         instrument = row.instrument
         self.stored[instrument.symbol] = packed
-        self.index(instrument)
+        self._index(instrument)
         self._index_pair(instrument, row.place)
         if row.last_price is not None:
             self._index_market(instrument, row.place)
@@ -166,7 +166,7 @@ class Catalog:
         listing.is_limited = any(limit is not None for limit in instrument.limits)
         listing.is_spot = instrument.base_asset is not None
         book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
-        self.index(instrument)
+        self._index(instrument)
         self._index_pair(instrument, book.place)
         if instrument.quote_asset is None or instrument.fee_account is None:
             return
@@ -176,7 +176,7 @@ class Catalog:
         listing.settlement = Settlement(instrument, base, quote, fee_account.balance, listing.settlement)
         listing.contract = listing.settlement.contract
 
-    def index(self, instrument: Instrument) -> None:
+    def _index(self, instrument: Instrument) -> None:
         """Enter the instrument's question, assets and fee account into the indexes. Once set, these never change."""
         if instrument.question is not None:
             answers = self.questions.setdefault(instrument.question, [])
@@ -216,15 +216,8 @@ class Catalog:
         heappush(self.waiting, (until, book.place, book.symbol))
 
     def forget(self, book: OrderBook) -> None:
-        """Drop a live book without a trace. Only a mirror of the tape does this."""
+        """Drop a live book that is in no index. Only a mirror of the tape does this."""
         del self.live[book.symbol], self.stored[book.symbol]
-        if self.pairs.pop(book.symbol, None) is not None:
-            self.pairs_by_decimals[_decimals_of(book.instrument)].remove(book.symbol)
-        question = book.instrument.question
-        if question is not None and question in self.questions:
-            self.questions[question].remove(book.symbol)
-            if not self.questions[question]:
-                del self.questions[question]
 
     def begin_entry(self) -> None:
         self._is_in_entry = True

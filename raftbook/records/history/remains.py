@@ -5,7 +5,8 @@ The sums are valid only if they have counted every entry up to there. They are n
 earlier release has removed something. The candles are kept in any case.
 
 A file may be cut back to before the last counted entry, usually because the node has not applied its log yet. The
-remains then wait. If the same entry comes again, they are valid again.
+remains then wait. They are valid again if their last item comes again, and their witness. That is their last item that
+is not at a whole second, since two different logs can have the same step of a schedule.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from raftbook.market_data.minutes import minutes_of
 from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, candle_from, candle_row
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.folding import add_transfers
-from raftbook.records.history.items import Place, place_of
+from raftbook.records.history.items import log_index_of, place_of
 from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import add_money
@@ -30,7 +31,7 @@ from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 
 REMAINS_TABLES: Final = f"""
-CREATE TABLE IF NOT EXISTS removed (last_index, last_time, is_whole, cut_at);
+CREATE TABLE IF NOT EXISTS removed (last_index, last_item, witness, is_whole, cut_at);
 CREATE TABLE IF NOT EXISTS removed_sums (name TEXT, key TEXT, sums, PRIMARY KEY (name, key)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS removed_days (
     symbol TEXT, last_index, {CANDLE_COLUMNS}, PRIMARY KEY (symbol, start)
@@ -66,20 +67,25 @@ def cut_remains(connection: Connection, index: int) -> None:
 
 def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> Extent:
     """Decide on waiting remains, if the new `items` have come as far. Returns the extent that goes with the remains."""
-    sql = "SELECT last_index, last_time, cut_at FROM removed WHERE cut_at IS NOT NULL AND last_index <= ?"
-    for index, time, cut_at in connection.execute(sql, (extent.index,)).fetchall():
-        # Two logs can have the same step of a schedule, which comes at a whole second.
-        if time % SECOND_NS and Place(index, time) in map(place_of, items):
-            connection.execute("UPDATE removed SET cut_at = NULL")
+    sql = "SELECT last_index, last_item, witness, cut_at FROM removed WHERE cut_at IS NOT NULL"
+    for index, last_item, witness, cut_at in connection.execute(sql).fetchall():
+        same_up_to = cut_at
+        for at, item in ((log_index_of(witness) if witness else 0, witness), (index, last_item)):
+            if same_up_to < at <= extent.index:
+                if item not in items:
+                    connection.execute("DELETE FROM removed")
+                    connection.execute("DELETE FROM removed_days WHERE last_index > ?", (same_up_to,))
+                    return extent
+                same_up_to = at
+        connection.execute("UPDATE removed SET cut_at = nullif(?, last_index)", (same_up_to,))
+        if same_up_to == index:
             return extent.removed(index)
-        connection.execute("DELETE FROM removed")
-        connection.execute("DELETE FROM removed_days WHERE last_index > ?", (cut_at,))
     return extent
 
 
 def copy_remains(source: Connection, copy: Connection, removed_up_to: int) -> None:
     """The last removed day may have more trades, so the copy begins its candles with that day."""
-    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?)", source.execute("SELECT * FROM removed"))
+    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", source.execute("SELECT * FROM removed"))
     copy.executemany(_SET_SUM, source.execute("SELECT * FROM removed_sums"))
     copy.executemany(_SET_DAY, source.execute("SELECT * FROM removed_days"))
     copy.execute(
@@ -94,17 +100,21 @@ class Removal:
 
     def __init__(self, extent: Extent, index: int) -> None:
         self._extent, self._index = extent, index
-        self._time = 0
+        self._last_item = self._witness = b""
+        self._last_indexes: dict[tuple[str, int], int] = {}
         self._sums = Sums()
         self.days: dict[tuple[str, int], Candle] = {}
         """By symbol and start."""
         self.is_whole = all(gap.after >= index for gap in extent.gaps)
 
     def add(self, items: list[bytes]) -> None:
-        self._time = place_of(items[-1]).timestamp if items else self._time
+        self._last_item = items[-1] if items else self._last_item
+        self._witness = next((one for one in reversed(items) if place_of(one).timestamp % SECOND_NS), self._witness)
+        trades = [*map(decode_trade, of_kind(items, TRADE))]
+        self._last_indexes |= {(one.symbol, one.timestamp - one.timestamp % DAY_NS): one.log_index for one in trades}
         add_money(self._sums, items)
         add_transfers(self._sums, items)
-        for symbol, minutes in minutes_of(map(decode_trade, of_kind(items, TRADE))).items():
+        for symbol, minutes in minutes_of(trades).items():
             for day in of_length(minutes, DAY_NS):
                 before = self.days.get((symbol, day.start))
                 self.days[symbol, day.start] = day if before is None else joined(before, day)
@@ -116,15 +126,17 @@ class Removal:
         for (symbol, start), day in self.days.items():
             row = connection.execute(REMOVED_DAYS_BETWEEN, (symbol, start, start + 1, after)).fetchone()
             whole = day if row is None else joined(candle_from(row), day)
-            connection.execute(_SET_DAY, (symbol, self._index, *candle_row(whole)))
+            connection.execute(_SET_DAY, (symbol, self._last_indexes[symbol, start], *candle_row(whole)))
         is_whole = self.is_whole and are_whole(connection, self._extent)
         if not is_whole or not after:
             connection.execute("DELETE FROM removed_sums")
         if is_whole:
             self._write_sums(connection, terms)
         if self._index > after:
+            (witness,) = connection.execute("SELECT max(witness) FROM removed").fetchone()
             connection.execute("DELETE FROM removed")
-            connection.execute("INSERT INTO removed VALUES (?, ?, ?, NULL)", (self._index, self._time, is_whole))
+            values = self._index, self._last_item, self._witness or witness, is_whole
+            connection.execute("INSERT INTO removed VALUES (?, ?, ?, ?, NULL)", values)
         elif not is_whole:
             connection.execute("UPDATE removed SET is_whole = 0")
 

@@ -51,7 +51,7 @@ class SandboxSubmissions(Submissions):
     def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
         """The deposits for the accounts that have never had money."""
         exchange = self._member.state.exchange
-        fee_accounts = {instrument.fee_account for instrument in exchange.instruments.values()}
+        fee_accounts = exchange.catalog.fee_accounts
         return [
             deposit
             for account in dict.fromkeys(accounts)

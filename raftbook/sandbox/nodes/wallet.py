@@ -10,6 +10,7 @@ from raftbook.formats.json import Json, decimal_text
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import last_price_of
 from raftbook.queries.venue import assets_of, instruments_of
+from raftbook.queries.worth import priced_symbols
 from raftbook.serving.doors.binance.common.calls import END_TIME, FLAG, NUMBER, START_TIME, TEXT, Call, Request, up_to
 from raftbook.serving.doors.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
@@ -68,8 +69,8 @@ async def _own_assets(call: Call) -> list[Json]:
 def _in_bitcoin(call: Call, asset: str) -> Decimal:
     """The price of one unit by the last trades, through as few markets as possible. 0 if no markets lead there."""
     rates, state = [], call.reads.state
-    for symbol, instrument in instruments_of(state).items():
-        last_price = last_price_of(state, symbol)
+    for symbol in priced_symbols(state):
+        instrument, last_price = instruments_of(state)[symbol], last_price_of(state, symbol)
         if last_price and instrument.base_asset and instrument.quote_asset:
             price = _decimal(Number(last_price, instrument.price_decimals))
             base, quote = instrument.base_asset, instrument.quote_asset

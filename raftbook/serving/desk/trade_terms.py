@@ -40,6 +40,8 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
     following = decode_trade(page.answers[0].item) if page.answers else None
     if following is not None and following.trade_id == trade_id:
         return with_terms(service.state, command, following)
+    if (trade := kept_trade(service.state, trade_id, is_ended=True)) is not None:
+        return with_terms(service.state, command, trade)
     await _catch_up(service, trade_id)  # Another node may have taken it back just now.
     if not lacks_terms(service.state, command):
         return command

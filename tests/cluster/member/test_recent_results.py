@@ -100,4 +100,4 @@ def test_results_of_another_log_or_version_are_refused():
 def test_the_version_is_raised_when_the_bytes_in_a_result_change():
     _, _, result = traded()
     inner = result.marks + result.orders + result.filled + result.touched[0].changes
-    assert (VERSION, hashlib.sha256(inner).hexdigest()[:16]) == (1, "065b35f6fbcc52b1")
+    assert (VERSION, hashlib.sha256(inner).hexdigest()[:16]) == (2, "065b35f6fbcc52b1")

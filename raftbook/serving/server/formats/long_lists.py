@@ -75,7 +75,7 @@ async def _rows(parts: Parts, media_type: str, slices: Slices) -> AsyncIterator[
     for first in range(0, len(parts.names), parts.at_once):
         make = await parts.prepare(parts.names[first : first + parts.at_once])
         if first or not slices.may_read_now(len(parts.names)):
-            await slices.turn()
+            await slices.turn_of_list(len(parts.names))
         if rows := make():
             yield len(rows), b"".join(pieces_of(rows, media_type))
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeGuard, TypeVar, cast, overload
 from weakref import WeakValueDictionary
@@ -104,7 +104,7 @@ class Slices:
 
     def __init__(self) -> None:
         self.may_fork = True
-        self._slice = asyncio.Lock()
+        self._slice, self._long_lists = asyncio.Lock(), asyncio.Lock()
         self._small, self._large, self._forked = _Queue(), _Queue(), _Queue()
         self._read_in_turn = 0
 
@@ -112,6 +112,11 @@ class Slices:
         """Waits until the caller may hold the loop for a slice. Callers take turns in the order of their arrival."""
         async with self._slice:
             await asyncio.sleep(0)
+
+    async def turn_of_list(self, size: int) -> None:
+        """As `turn`. All long lists share one place, so any number of them delay another read by only one slice."""
+        async with self._long_lists if size > LARGEST_COPY else nullcontext():
+            await self.turn()
 
     def may_read_now(self, size: int) -> bool:
         """Whether a reading of `size` orders need not wait. If so, it counts as done."""

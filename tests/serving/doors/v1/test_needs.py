@@ -51,6 +51,14 @@ async def test_a_dead_node_and_a_lost_majority_come_before_the_markets(service, 
     assert [need["symbol"] for need in (await http.get("/v1/attention")).json()] == ["ACME"]
 
 
+async def test_a_schedule_whose_zone_has_other_rules_is_listed_until_it_is_entered_again(http):
+    schedule = {"op": "set_schedule", "symbol": "ACME", "time_zone": "Asia/Tokyo"}
+    await http.post("/v1/commands", json=[{**schedule, "offsets": [{"from_s": 0, "offset_s": 8 * 3_600}]}])
+    assert await needs(http) == [("zone_changed", "ACME")]
+    await http.post("/v1/commands", json=[schedule])
+    assert await needs(http) == []
+
+
 async def test_what_only_another_node_knows_is_listed(service, http):
     second, third = service.cluster_nodes["n2"], service.cluster_nodes["n3"]
     second.fill_disk(free_bytes=600 << 20)

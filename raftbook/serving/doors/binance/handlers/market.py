@@ -242,8 +242,8 @@ async def trades(call: Call) -> Items:
 
 
 async def _archived_trades(call: Call, symbol: str, limit: int) -> list[Trade]:
-    found, _ = await latest_trades(call.reads.history, symbol, limit, TIMEOUT_S)
-    if not found:
+    found, complete_from = await latest_trades(call.reads.history, symbol, limit, TIMEOUT_S)
+    if not found or found[-1].log_index < complete_from:  # A gap may have later ones.
         raise BinanceError(NO_TRADES_KEPT)
     return found
 
