@@ -25,6 +25,7 @@ from raftbook.client.arguments import (
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.order_lines import OrderLines
+from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
@@ -113,6 +114,7 @@ class RaftbookClient:
     - `certificate_file` and `key_file` hold the client's own certificate, if the nodes require one.
     - `encoding` is the format of WebSocket messages: "json" or "cbor". With "json", compiled sessions use binary.
     - `prefer_leader` lets the client move to the leader, if that is among several `urls`. Orders are fastest there.
+    - `keep_order` keeps commands from overtaking the pending ones of `submit_once` when the client changes its node.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
     Raises ConfigError if a parameter is not valid; its subclass CertificateError is about certificate files, and
@@ -130,6 +132,7 @@ class RaftbookClient:
         encoding: Encoding = "json",
         transport: httpx.AsyncBaseTransport | None = None,
         prefer_leader: bool = True,
+        keep_order: bool = True,
     ) -> None:
         checked_urls = checked_urls_of(urls)
         tls = None
@@ -142,6 +145,7 @@ class RaftbookClient:
         self._http = HttpExchange(Authenticator(api_key), tls, transport)
         self._http.know(checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
+        self._pending = PendingCommands(self._http, is_enabled=keep_order)
         self._lines = OrderLines(self._http) if transport is None else None
 
     async def __aenter__(self) -> Self:
@@ -204,6 +208,7 @@ class RaftbookClient:
         other = copy(self)
         other._nodes = Nodes(list(checked_urls), are_all=True)  # noqa: SLF001 (of this class)
         other._leader = LeaderPreference(self._http, other._nodes)  # noqa: SLF001 (as above)
+        other._pending = PendingCommands(self._http)  # noqa: SLF001 (of this class)
         other._fetcher = Fetcher()  # noqa: SLF001 (of this class)
         return other
 
@@ -301,7 +306,7 @@ class RaftbookClient:
         await self._choose_node()
         now_ns = self.log_time_now
         delivery = Delivery([with_not_after(document, now_ns) for document in documents])
-        submitting = Submitting(self._http, self._nodes, self._timeout_s, self._lines)
+        submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s, self._lines)
         with self._leader.sending() as reported:
             reports = await submitting.deliver(delivery, wait_s=float(wait_s))
             reported(reports[-1])
@@ -318,6 +323,9 @@ class RaftbookClient:
         `collect` fetches the final reports later. If a node refuses the request, the client tries the next one. If a
         node is busy, the client tries again for up to `busy_timeout_s`, by default `timeout_s`.
 
+        Later commands of this client do not overtake pending ones. At another URL, they wait until the pending ones are
+        executed or past their time limit. If that takes too long, they are not sent, and the error is `busy`.
+
         Raises:
             OutcomeUnknownError: the answer was lost.
             UnreachableError: no node answers. No command was taken.
@@ -326,7 +334,7 @@ class RaftbookClient:
         documents = self._documents(commands)
         await self._choose_node()
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
-        submitting = Submitting(self._http, self._nodes, self._timeout_s)
+        submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s)
         with self._leader.sending() as reported:
             reports = await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
             if not all(map(is_definite, reports)):
@@ -363,6 +371,7 @@ class RaftbookClient:
         """
         await self._choose_node()
         node = self.at(self._nodes.current)
+        node._pending = self._pending  # noqa: SLF001 (of this class)
         reports = Pipeline(node, window=window, batch=batch, stall_timeout_s=stall_timeout_s).run(commands)
         try:
             with self._leader.sending() as reported:
@@ -1170,6 +1179,7 @@ class RaftbookClient:
             cancel_on_disconnect=cancel_on_disconnect,
             stay=self._stay,
             doubt=self._leader.doubt,
+            pending=self._pending,
         )
 
     @asynccontextmanager

@@ -18,6 +18,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
+from raftbook.client.pending import PendingCommands
 from raftbook.client.submitting import (
     ATTEMPT_WAIT_S,
     Delivery,
@@ -84,12 +85,14 @@ class Session:
         cancel_on_disconnect: str | None = None,
         stay: Callable[[], AbstractAsyncContextManager[Callable[[Report], None] | None]] = nullcontext,
         doubt: Callable[[], None] = lambda: None,
+        pending: PendingCommands | None = None,
     ) -> None:
         """`stay` chooses the client's node, and keeps the client from leaving it while the session is open.
 
         The session passes each report to the function that `stay` yields. It calls `doubt` if it stops waiting for a
-        command that may still be executed.
+        command that may still be executed. It does not overtake the client's `pending` commands.
         """
+        self._pending = pending or PendingCommands(streams.http)
         self._stay, self._doubt = stay, doubt
         self._staying = AsyncExitStack()
         self._on_report: Callable[[Report], None] | None = None
@@ -276,10 +279,21 @@ class Session:
         if self._cancel_on_disconnect is not None:
             await connection.send({"op": "cancel_on_disconnect", "account": self._cancel_on_disconnect})
         while not self._is_leaving:
+            await self._follow_pending(connection.url)
             await connection.send_commands(self._take_unsent())
             self._has_work.clear()
             if not self._unsent and not self._is_leaving:
                 await self._has_work.wait()
+
+    async def _follow_pending(self, url: str) -> None:
+        """Waits for the commands that the client has left at other nodes. Leaves a node that cannot tell."""
+        try:
+            while not (self._is_leaving or await self._pending.wait_at(url, ATTEMPT_WAIT_S)):
+                self._problem = "earlier commands of this client are still pending at another node"
+        except (UnreachableError, ProblemError) as error:
+            if not may_serve_later(error):
+                raise
+            self._leave(str(error))
 
     def _take_unsent(self) -> Iterator[tuple[int, float, Mapping[str, object]]]:
         clock = asyncio.get_running_loop().time

@@ -34,6 +34,7 @@ import msgspec
 
 from raftbook.client.arguments import missing_id, named_order_ids
 from raftbook.client.order_lines import OrderLines
+from raftbook.client.pending import Pending, PendingCommands, would_overtake
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
@@ -74,10 +75,18 @@ def encoded(commands: object) -> bytes:
 class Submitting:
     """A single order goes over one of the `lines` if possible. All else goes over HTTP."""
 
-    def __init__(self, http: HttpExchange, nodes: Nodes, timeout_s: float, lines: OrderLines | None = None) -> None:
+    def __init__(
+        self,
+        http: HttpExchange,
+        nodes: Nodes,
+        pending: PendingCommands,
+        timeout_s: float,
+        lines: OrderLines | None = None,
+    ) -> None:
         self._http = http
         self._lines = lines
         self._nodes = nodes
+        self._pending = pending
         self._timeout_s = timeout_s
 
     async def send_once(
@@ -87,7 +96,9 @@ class Submitting:
         refusals: list[RaftbookError] = []
         for url in self._nodes.round():
             try:
-                return await self._post(url, documents, wait_s, busy_timeout_s, self._timeout_s)
+                if not await self._pending.wait_at(url, busy_timeout_s):
+                    raise would_overtake()
+                reports = await self._post(url, documents, wait_s, busy_timeout_s, self._timeout_s)
             except LostAnswerError as error:
                 self._nodes.move_on(url)
                 raise OutcomeUnknownError(
@@ -100,8 +111,23 @@ class Submitting:
                 if not another_may_serve(error):
                     raise
                 refusals.append(error)
+            else:
+                self._note_pending(url, documents, reports)
+                return reports
             self._nodes.move_on(url)
         raise failure_of_all(refusals)
+
+    def _note_pending(self, url: str, documents: Sequence[Mapping[str, object]], reports: Sequence[Report]) -> None:
+        last_sequences: dict[str, int] = {}
+        latest = now_ns = self._http.clock.now_ns()
+        for document, report in zip(documents, reports, strict=True):
+            if not is_definite(report):
+                origin, sequence = _submission(report)
+                last_sequences[origin] = sequence
+                not_after = with_not_after(document, now_ns).get("not_after")
+                latest = max(latest, not_after if isinstance(not_after, int) else now_ns + int(MAX_VALID_FOR_S * 1e9))
+        for origin, sequence in last_sequences.items():
+            self._pending.add(Pending(url, origin, sequence, latest))
 
     async def deliver(self, delivery: Delivery, *, wait_s: float) -> list[Report]:
         """See RaftbookClient.submit_many."""
@@ -141,7 +167,7 @@ class Submitting:
             if clock() >= deadline:
                 break
         if delivery.undecided:
-            raise delivery.outcome_unknown(cause)
+            raise would_overtake() if has_answer and not delivery.is_in_doubt else delivery.outcome_unknown(cause)
         if delivery.earlier_copies():
             await fetch_earlier_copies(self._http, self._nodes.current, delivery)
         return delivery.reports()
@@ -157,6 +183,8 @@ class Submitting:
         positions = delivery.to_send
         if not positions:
             return False
+        if not await self._pending.wait_at(url, wait_s):
+            return True
         documents = [delivery.documents[position] for position in positions]
         try:
             answer_s = min(self._timeout_s, ANSWER_S)

@@ -30,7 +30,8 @@ class IntakeLimits(NamedTuple):
     """What the intake holds at the most.
 
     `max_items` and `max_bytes` bound what this node takes from its own clients, `account_max_items` what it takes
-    for one account of theirs. What arrives from other nodes is bounded by `peer_max_items` and `peer_max_bytes`.
+    for one account of theirs. Large batches are counted apart, so they never take the room of other commands. What
+    arrives from other nodes is bounded by `peer_max_items` and `peer_max_bytes`.
     """
 
     max_items: int = 100_000
@@ -51,102 +52,44 @@ class _Share:
         self.items = 0
 
 
-class Intake:
-    """One node's intake. `origin` is the name under which this start of the node numbers its own submissions.
+@final
+class _OwnOrigin:
+    """Counts the submissions that wait under one of this node's origins."""
 
-    Adding and dropping are O(1) a submission; `delta` is O(submissions returned + origins), and O(pending) where an
-    origin's submissions have a gap.
-    """
+    __slots__ = ("_shares", "last_sequence", "size_bytes", "waiting")
 
-    def __init__(self, origin: str, limits: IntakeLimits | None = None) -> None:
-        self.origin = origin
-        self._limits = limits or IntakeLimits()
-        self._pending: dict[str, dict[int, bytes]] = {}
-        self._highest: dict[str, int] = {}
-        """The highest sequence of each origin that was ever pending; it still is, unless the watermark covers it."""
-        self._watermarks: dict[str, int] = {}
-        self._last_sequence = 0
-        self._own_bytes = 0
-        self._own: list[_Share] = []
-        """The share of each own submission that waits, the oldest first."""
+    def __init__(self) -> None:
+        self.last_sequence = 0
+        self.size_bytes = 0
+        self.waiting: list[_Share] = []
+        """The share of each submission, the oldest first."""
         self._shares: dict[str, _Share] = {}
         """By account, for those with waiting submissions."""
-        self._peer_items = 0
-        self._peer_bytes = 0
-        self.taken = 0
-        """How many submissions were ever taken in: while it is the same, there is none that was not there before."""
 
-    # What it holds.
-
-    def __len__(self) -> int:
-        return len(self._own) + self._peer_items
-
-    @property
-    def holds_own(self) -> bool:
-        """Submissions of this node's own wait."""
-        return bool(self._own)
-
-    @property
-    def size_bytes(self) -> int:
-        return self._own_bytes + self._peer_bytes
-
-    @property
-    def last_sequence(self) -> int:
-        """The sequence of this node's newest submission; 0 before the first."""
-        return self._last_sequence
-
-    def state(self) -> tuple[dict[str, dict[int, bytes]], dict[str, int]]:
-        """The whole CRDT state, as a copy: pending submissions by origin and sequence, and the version vector."""
-        return {origin: dict(items) for origin, items in self._pending.items() if items}, dict(self._watermarks)
-
-    def origins(self) -> list[str]:
-        """The origins with pending submissions, in the order of their names."""
-        return sorted(origin for origin, items in self._pending.items() if items)
-
-    def oldest(self) -> dict[str, int]:
-        """The lowest pending sequence of each origin that has one. O(origins), where sequences came in order."""
-        return {
-            origin: min(items) if origin != self.origin else next(iter(items))
-            for origin, items in self._pending.items()
-            if items
-        }
-
-    # What changes it.
-
-    def submit(self, submissions: Sequence[tuple[str, bytes]]) -> int:
-        """Give this node's own submissions, (account, raw command) each, the next dots; all of them or none.
-
-        Returns the sequence of the first.
-
-        Raises:
-            BusyError: they do not fit within the limits; nothing was taken.
-        """
+    def add(self, submissions: Sequence[tuple[str, bytes]], limits: IntakeLimits) -> None:
+        """Counts all of them, or none and raises BusyError."""
         size_bytes = sum(len(raw) for _account, raw in submissions)
-        if len(self._own) + len(submissions) > self._limits.max_items:
+        if len(self.waiting) + len(submissions) > limits.max_items:
             raise BusyError(
-                f"{len(self._own)} submissions are waiting to be ordered on this node, "
+                f"{len(self.waiting)} submissions are waiting to be ordered on this node, "
                 "which is its limit; try again shortly"
             )
-        if self._own_bytes + size_bytes > self._limits.max_bytes:
+        if self.size_bytes + size_bytes > limits.max_bytes:
             raise BusyError(
-                f"{self._own_bytes} bytes of submissions are waiting to be ordered on this node, "
+                f"{self.size_bytes} bytes of submissions are waiting to be ordered on this node, "
                 "which is its limit; try again shortly"
             )
-        self._own += self._take_shares(submissions)
-        sequence = first_sequence = self._last_sequence + 1
-        pending = self._pending.setdefault(self.origin, {})
-        for _account, raw in submissions:
-            pending[sequence] = raw
-            sequence += 1
-        self._own_bytes += size_bytes
-        self._last_sequence += len(submissions)
-        self.taken += len(submissions)
-        self._highest[self.origin] = self._last_sequence
-        return first_sequence
+        self.waiting += self._take_shares(submissions, limits.account_max_items)
+        self.size_bytes += size_bytes
+        self.last_sequence += len(submissions)
 
-    def _take_shares(self, submissions: Sequence[tuple[str, bytes]]) -> list[_Share]:
+    def drop_oldest(self, count: int, size_bytes: int) -> None:
+        self._release(self.waiting[:count])
+        del self.waiting[:count]
+        self.size_bytes -= size_bytes
+
+    def _take_shares(self, submissions: Sequence[tuple[str, bytes]], most: int) -> list[_Share]:
         """Count the submissions for their accounts: all of them, or none and raise BusyError."""
-        most = self._limits.account_max_items
         taken: list[_Share] = []
         for account, _raw in submissions:
             share = self._shares.get(account)
@@ -168,13 +111,103 @@ class Intake:
             if not share.items:
                 del self._shares[share.account]
 
+
+class Intake:
+    """One node's intake. `origin` is the name under which this start of the node numbers its own submissions.
+
+    Large batches are numbered under `batch_origin`, so that they take turns with the other submissions.
+
+    Adding and dropping are O(1) a submission; `delta` is O(submissions returned + origins), and O(pending) where an
+    origin's submissions have a gap.
+    """
+
+    def __init__(self, origin: str, limits: IntakeLimits | None = None) -> None:
+        self.origin = origin
+        self.batch_origin = f"{origin}-batch"
+        self._limits = limits or IntakeLimits()
+        self._pending: dict[str, dict[int, bytes]] = {}
+        self._highest: dict[str, int] = {}
+        """The highest sequence of each origin that was ever pending; it still is, unless the watermark covers it."""
+        self._watermarks: dict[str, int] = {}
+        self._ordinary, self._batches = _OwnOrigin(), _OwnOrigin()
+        self._own = {origin: self._ordinary, self.batch_origin: self._batches}
+        self._peer_items = 0
+        self._peer_bytes = 0
+        self.taken = 0
+        """How many submissions were ever taken in: while it is the same, there is none that was not there before."""
+
+    # What it holds.
+
+    def __len__(self) -> int:
+        return len(self._ordinary.waiting) + len(self._batches.waiting) + self._peer_items
+
+    @property
+    def size_bytes(self) -> int:
+        return self._ordinary.size_bytes + self._batches.size_bytes + self._peer_bytes
+
+    @property
+    def last_sequence(self) -> int:
+        """The sequence of the newest submission of `origin`; 0 before the first."""
+        return self._ordinary.last_sequence
+
+    @property
+    def last_sequences(self) -> dict[str, int]:
+        """The same for each of this node's origins."""
+        return {origin: own.last_sequence for origin, own in self._own.items()}
+
+    def state(self) -> tuple[dict[str, dict[int, bytes]], dict[str, int]]:
+        """The whole CRDT state, as a copy: pending submissions by origin and sequence, and the version vector."""
+        return {origin: dict(items) for origin, items in self._pending.items() if items}, dict(self._watermarks)
+
+    def origins(self) -> list[str]:
+        """The origins with pending submissions, in the order of their names."""
+        return sorted(origin for origin, items in self._pending.items() if items)
+
+    def oldest(self) -> dict[str, int]:
+        """The lowest pending sequence of each origin that has one. O(origins), where sequences came in order."""
+        return {
+            origin: min(items) if origin not in self._own else next(iter(items))
+            for origin, items in self._pending.items()
+            if items
+        }
+
+    def newest(self) -> dict[str, int]:
+        """The highest pending sequence of each origin whose next submission is here."""
+        return {
+            origin: self._highest[origin]
+            for origin, items in self._pending.items()
+            if self._watermarks.get(origin, 0) + 1 in items
+        }
+
+    # What changes it.
+
+    def submit(self, submissions: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
+        """Give this node's own submissions, (account, raw command) each, the next dots; all of them or none.
+
+        Returns the sequence of the first. `origin` may be `batch_origin`.
+
+        Raises:
+            BusyError: they do not fit within the limits; nothing was taken.
+        """
+        origin = origin or self.origin
+        own = self._own[origin]
+        sequence = first_sequence = own.last_sequence + 1
+        own.add(submissions, self._limits)
+        pending = self._pending.setdefault(origin, {})
+        for _account, raw in submissions:
+            pending[sequence] = raw
+            sequence += 1
+        self.taken += len(submissions)
+        self._highest[origin] = own.last_sequence
+        return first_sequence
+
     def merge(self, delta: RawRun) -> int:
         """Take in what another node knows; returns how many submissions were taken.
 
         What is held, or done with, is passed over. What does not fit within the limits is left out: its origin, or
         whoever else holds it, offers it again.
         """
-        if delta.origin == self.origin:
+        if delta.origin in self._own:
             return 0
         watermark = self._watermarks.get(delta.origin, 0)
         pending = self._pending.setdefault(delta.origin, {})
@@ -218,7 +251,7 @@ class Intake:
     def _origin_with_gap(self, other_than: str) -> str | None:
         for origin in self.origins():
             lowest = min(self._pending[origin])
-            if origin not in (other_than, self.origin) and lowest > self._watermarks.get(origin, 0) + 1:
+            if origin != other_than and origin not in self._own and lowest > self._watermarks.get(origin, 0) + 1:
                 return origin
         return None
 
@@ -243,10 +276,8 @@ class Intake:
         count = len(pending)
         size_bytes = sum(len(take(sequence, b"")) for sequence in sequences)
         count -= len(pending)
-        if origin == self.origin:
-            self._release(self._own[:count])
-            del self._own[:count]
-            self._own_bytes -= size_bytes
+        if origin in self._own:
+            self._own[origin].drop_oldest(count, size_bytes)
         else:
             self._peer_items -= count
             self._peer_bytes -= size_bytes

@@ -12,7 +12,7 @@ from msgspec import Raw
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from raftbook.cluster.batch_queue import TURN
+from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.serving.doors.binance.ws_requests import texts_of
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, Tick
@@ -143,7 +143,9 @@ async def alice(keyed_service):
 
 async def test_an_order_does_not_overtake_a_batch_of_its_key(alice, keyed_service):
     keyed_service.stall()
-    await keyed_service.submissions.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id)
+    await keyed_service.submissions.submit(
+        [Tick()] * 9 * MAX_ENTRY_COMMANDS + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id
+    )
     await alice.say("order.place", **alice.signed(**ORDER, quantity="1"))
     await alice.done("ping")
     keyed_service.resume()

@@ -66,6 +66,9 @@ class _Cluster(dict[str, "MemoryNode"]):
     def __init__(self) -> None:
         self.passed_ns = 0
         self.calls: deque[Callable[[], None]] = deque()
+        self.delay_s = 0.0
+        """How long a message between nodes takes, by the loop's time."""
+        self._messages: deque[Callable[[], None]] = deque()
 
     def wall_clock_ns(self) -> int:
         next_index = 1 + max((node._folder.journal.last_index for node in self.values()), default=0)
@@ -75,6 +78,13 @@ class _Cluster(dict[str, "MemoryNode"]):
         if not self.calls:
             asyncio.get_running_loop().call_soon(self.run)
         self.calls.append(call)
+
+    def deliver(self, message: Callable[[], None]) -> None:
+        if self.delay_s:
+            self._messages.append(message)  # Timers of the same moment fire in any order.
+            asyncio.get_running_loop().call_later(self.delay_s, lambda: self.later(self._messages.popleft()))
+        else:
+            self.later(message)
 
     def run(self) -> None:
         """Until no node has anything to do."""
@@ -118,7 +128,7 @@ class _Transport:
 
     def send(self, peer: str, message) -> bool:
         if peer in self.connected:
-            self._cluster.later(partial(self._cluster[peer].on_message, self._node_id, message))
+            self._cluster.deliver(partial(self._cluster[peer].on_message, self._node_id, message))
         return peer in self.connected
 
     def send_many(self, peers, message) -> tuple[str, ...]:
@@ -284,7 +294,7 @@ class MemoryNode(NodeService):
     @property
     def taken(self) -> int:
         """How many commands the node has taken since it started."""
-        return self._member.intake.last_sequence + self._member.batches.waiting.last_sequence
+        return sum(self._member.intake.last_sequences.values())
 
     async def has_taken(self, count: int) -> None:
         async with asyncio.timeout(60):

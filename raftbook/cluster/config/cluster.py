@@ -166,7 +166,7 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
 
     # Commands that wait on one node for their place in the log: their number, their bytes, and their number for one
     # account. Beyond any of these limits, the answer is `busy` (429). Large batches that were answered with `pending`
-    # wait in a second queue, which has the same limits.
+    # are counted apart, with the same limits.
     intake_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 200_000
     intake_max_bytes: Annotated[int, Meta(ge=1024, le=1 << 36)] = 64 << 20
     account_max_items: Annotated[int, Meta(ge=1, le=100_000_000)] = 50_000

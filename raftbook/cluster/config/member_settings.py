@@ -44,8 +44,9 @@ def member_settings(config: Config) -> MemberSettings:
             max_items=limits.intake_max_items,
             max_bytes=limits.intake_max_bytes,
             account_max_items=limits.account_max_items,
-            peer_max_items=limits.intake_max_items * len(config.nodes),
-            peer_max_bytes=limits.intake_max_bytes * len(config.nodes),
+            # Each node has two origins.
+            peer_max_items=2 * limits.intake_max_items * len(config.nodes),
+            peer_max_bytes=2 * limits.intake_max_bytes * len(config.nodes),
         ),
         sequencer=SequencerLimits(limits.max_in_flight_entries, limits.max_entry_bytes, MAX_ENTRY_COMMANDS),
         founders=tuple(encode_command(node.to_command()) for node in config.founders),

@@ -24,7 +24,6 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftbook.cluster.batch_queue import BatchQueue
 from raftbook.cluster.intake import Intake
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.cluster_identity import ClusterIdentity
@@ -137,7 +136,6 @@ class Member:
         self._settings = settings
         self.identity = ClusterIdentity(node_id, folder, transport, settings.cluster_id)
         self.intake = Intake(folder.origin, settings.intake)
-        self.batches = BatchQueue(self.intake, settings.intake)
         self._sequencer = Sequencer(settings.sequencer)
         self._replica = Replica(folder.state, self.intake, self._sequencer, observer, self._show_life)
         self._showed_life_at = float("-inf")
@@ -360,10 +358,10 @@ class Member:
                 f"{self._node_id} knows; first bring back or remove {idle}"
             )
 
-    def submit_encoded(self, commands: Sequence[tuple[str, bytes]], batch_of: str | None = None) -> int:
-        """See `submit`. With the name of a client as `batch_of`, the commands go into `batches`."""
+    def submit_encoded(self, commands: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
+        """See `submit`. `origin` may be the intake's `batch_origin`."""
         self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.as_voter.is_voter)
-        return self.intake.submit(commands) if batch_of is None else self.batches.submit(batch_of, commands)
+        return self.intake.submit(commands, origin)
 
     def connected(self, peer: str, hello: Hello) -> None:
         self.identity.connected(peer, hello)
@@ -486,7 +484,6 @@ class Member:
             self.proposer.order_submissions()
         self.raft.tick()
         self.identity.review(self.state)
-        self.batches.release(self.state.exchange.watermarks)
         if self.raft.leads:
             self.proposer.order_submissions()
         elif len(self.intake) and self._may_gossip:

@@ -68,7 +68,7 @@ class Replica:
             if run.origin != NO_ORIGIN:
                 self._intake.advance(run.origin, watermarks[run.origin])
         if result.is_cut:
-            self._sequencer.was_cut()
+            self._sequencer.was_cut(len(result))
         self._observer.executed(result, watermarks)
         self._observer.applied(index)
 

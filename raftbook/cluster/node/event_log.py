@@ -160,6 +160,14 @@ def log_taken(origin: str, first_sequence: int, commands: Sequence[Submission]) 
             _log.debug("submission taken", submission=f"{origin}/{sequence}", command=kind.__name__)
 
 
+def log_unsettled(count: int) -> None:
+    _log.warning(
+        "node stops with pending commands",
+        commands=count,
+        fix="other nodes execute those that they have received; clients must send the others again",
+    )
+
+
 def log_refused(commands: Sequence[Submission], error: RaftbookError) -> None:
     """Before they got names, so they have only that of their request."""
     if _is_wanted(logging.DEBUG):

@@ -440,7 +440,7 @@ class NodeService:
             cluster=self.config.cluster.name,
             **self._member.status._asdict(),
             digest=self.state.chain_digest.hex(),
-            intake_items=len(self._member.intake) + self._member.batches.held_back,
+            intake_items=len(self._member.intake),
             connected_peers=self._transport.connected,
             ready=self.ready,
             draining=self.draining,

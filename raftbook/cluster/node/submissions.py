@@ -13,7 +13,7 @@ from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.member.member import Member
 from raftbook.cluster.member.releases import check_level
 from raftbook.cluster.node.cluster_view import ClusterView
-from raftbook.cluster.node.event_log import log_answered, log_refused, log_taken
+from raftbook.cluster.node.event_log import log_answered, log_refused, log_taken, log_unsettled
 from raftbook.cluster.node.measurements import Measurements
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.timers import POLL_S
@@ -24,6 +24,10 @@ from raftbook.vocabulary.readers.encoded_orders import Submission
 
 ENCODED_AT_ONCE: Final = 500
 """Of the commands of a large request: others have their turn after each 2 ms."""
+STALL_S: Final = 1.0
+"""If none of a node's commands is executed for so long, a large batch stops waiting for them."""
+MAX_SETTLE_S: Final = 10.0
+"""The longest wait of a node that stops, while its commands are being executed. Supervisors wait for 20 s."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -47,6 +51,8 @@ class Submissions:
         # While the last command of a full request waits, each node's origin may have as many executed as that request.
         most_at_once = config.limits.max_commands_per_request * len(config.nodes)
         self._publisher = Publisher(max(config.limits.reports_kept, most_at_once))
+        self._batch_ends: dict[str, int] = {}
+        """The last sequence of each client whose batches are not executed yet."""
 
     # Entering.
 
@@ -62,7 +68,8 @@ class Submissions:
     async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
         """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
 
-        With the name of a client as `batch_of`, later commands may overtake them (batch_queue.py).
+        With the name of a client as `batch_of`, they take turns with the node's other commands, whether those came
+        earlier or later. `wait_before_batch` and `wait_for_batch_of` keep the order.
         """
         began_at = self._clock()
         encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
@@ -78,24 +85,47 @@ class Submissions:
         return reports
 
     def _origin_of(self, batch_of: str | None) -> str:
-        return self._member.origin if batch_of is None else self._member.batches.origin
+        return self._member.origin if batch_of is None else self._member.intake.batch_origin
+
+    def _watermark(self, origin: str) -> int:
+        return self._member.state.exchange.watermarks.get(origin, 0)
+
+    async def wait_before_batch(self, *, timeout_s: float) -> bool:
+        """Waits for the commands that a large batch could overtake. Returns whether the batch may take turns.
+
+        False means that the cluster stands still. The batch must then follow those commands under their origin.
+        Raises BusyError after `timeout_s`, or if the batch would overtake something under either origin.
+        """
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + timeout_s
+        origin, last_sequence = self._member.origin, self._member.intake.last_sequence
+        while True:
+            before = self._watermark(origin)
+            if await self._wait_for(origin, last_sequence, STALL_S):
+                return True
+            if self._watermark(origin) == before and not self._batch_ends:
+                return False
+            if clock() >= deadline:
+                raise BusyError(
+                    f"earlier commands at this node were not executed within {timeout_s:g} s, and a large batch must "
+                    "wait for them; nothing was taken, so try again"
+                )
 
     def has_batch_of(self, client: str) -> bool:
         """Whether a batch of this client is not executed yet, so that a new command would overtake it."""
-        return client in self._member.batches.last_of
+        return client in self._batch_ends
 
     async def wait_for_batch_of(self, client: str, *, timeout_s: float) -> None:
         """Returns when the batches that this client has now are executed. Raises BusyError after `timeout_s`."""
-        if not await self._wait_for_batches(self._member.batches.last_of.get(client, 0), timeout_s):
+        if not await self._wait_for(self._member.intake.batch_origin, self._batch_ends.get(client, 0), timeout_s):
             raise BusyError(
                 f"an earlier batch of this client was not executed within {timeout_s:g} s, and later commands must "
                 "wait for it; nothing was taken, so try again"
             )
 
-    async def _wait_for_batches(self, last_sequence: int, timeout_s: float) -> bool:
-        """Returns whether they were executed up to this sequence in time."""
-        origin = self._member.batches.origin
-        if last_sequence <= self._member.state.exchange.watermarks.get(origin, 0):
+    async def _wait_for(self, origin: str, last_sequence: int, timeout_s: float) -> bool:
+        """Returns whether the origin was executed up to this sequence in time."""
+        if last_sequence <= self._watermark(origin):
             return True
         return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
 
@@ -128,10 +158,12 @@ class Submissions:
         self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]], batch_of: str | None = None
     ) -> int:
         try:
-            first_sequence = self._member.submit_encoded(encoded, batch_of)
+            first_sequence = self._member.submit_encoded(encoded, self._origin_of(batch_of))
         except RaftbookError as error:
             log_refused(commands, error)
             raise
+        if batch_of is not None:
+            self._batch_ends[batch_of] = first_sequence + len(encoded) - 1
         log_taken(self._origin_of(batch_of), first_sequence, commands)
         self._on_taken()
         return first_sequence
@@ -145,7 +177,7 @@ class Submissions:
             origin,
             first_sequence,
             count,
-            watermark=lambda: self._member.state.exchange.watermarks.get(origin, 0),
+            watermark=lambda: self._watermark(origin),
             wait_s=wait_s,
         )
 
@@ -154,11 +186,11 @@ class Submissions:
 
         Of other origins this node knows only what has come here, so their later sequences may be on their way.
         """
-        for own in (self._member.intake, self._member.batches.waiting):
-            if origin == own.origin and last_sequence > (last := own.last_sequence):
-                raise NotHeldError(
-                    f"{origin} has made {last} submissions so far; number {last_sequence} does not exist yet"
-                )
+        last = self._member.intake.last_sequences.get(origin, last_sequence)
+        if last_sequence > last:
+            raise NotHeldError(
+                f"{origin} has made {last} submissions so far; number {last_sequence} does not exist yet"
+            )
         if origin != self._member.origin and origin.partition(".")[0] not in self._cluster.nodes.ids:
             raise NotHeldError(f"{origin} is not an origin of this cluster; copy it from the report of the submission")
 
@@ -177,7 +209,8 @@ class Submissions:
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
-        is_done = await self._wait_for_batches(self._member.batches.waiting.last_sequence, timeout_s)
+        intake = self._member.intake
+        is_done = await self._wait_for(intake.batch_origin, intake.last_sequences[intake.batch_origin], timeout_s)
         if not is_done and self._member.raft.leader:
             raise NoQuorumError(
                 f"no linearizable read within {timeout_s:g} s: this node has taken a large batch that is not executed "
@@ -191,15 +224,26 @@ class Submissions:
             )
 
     async def settle(self, *, timeout_s: float) -> None:
-        """Returns when all that was entered here is executed, or after `timeout_s`; when nothing more can be."""
-        deadline = self._clock() + timeout_s
-        intakes = (self._member.intake, self._member.batches.waiting)
-        while any(one.holds_own for one in intakes) and self._clock() < deadline:  # noqa: ASYNC110 (no event tells it)
+        """Returns when all that the intake holds now is executed, or when none of it was for `timeout_s`.
+
+        That includes the commands of other nodes: one that has stopped may have left them only here.
+        """
+        newest = self._member.intake.newest()
+        clock = asyncio.get_running_loop().time
+        began_at = progress_at = clock()
+        before = 0
+        while left := sum(max(0, last - self._watermark(origin)) for origin, last in newest.items()):
+            if left != before:
+                before, progress_at = left, clock()
+            if clock() >= min(progress_at + timeout_s, began_at + MAX_SETTLE_S):
+                log_unsettled(left)
+                return
             await asyncio.sleep(POLL_S)
 
     # What the log has done.
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
+        self._forget_batches()
         self._publisher.executed(result, watermarks)
         self._measurements.entry_submissions.observe(len(result))
 
@@ -216,4 +260,10 @@ class Submissions:
         self._publisher.applied(index)
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
+        self._forget_batches()
         self._publisher.restored(watermarks)
+
+    def _forget_batches(self) -> None:
+        if self._batch_ends:
+            executed = self._watermark(self._member.intake.batch_origin)
+            self._batch_ends = {client: last for client, last in self._batch_ends.items() if last > executed}

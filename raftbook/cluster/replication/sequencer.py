@@ -13,10 +13,12 @@ once.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.cluster.intake import Intake
 from raftbook.vocabulary import RawRun
+
+MIN_COMMANDS_AFTER_CUT: Final = 256
 
 
 class SequencerLimits(NamedTuple):
@@ -39,6 +41,7 @@ class Sequencer:
         """`intake.taken` when nothing was left to pack."""
         self._restarts = 0
         """The restarts left after a cut. Each waits until no entry is under way, then packs what was not executed."""
+        self._commands_after_cut = 0
 
     def begin(self, term: int, watermarks: Mapping[str, int], first_origin: str) -> bool:
         """Lead `term`, having applied everything up to `watermarks`; `first_origin` comes first in the first entry.
@@ -54,8 +57,12 @@ class Sequencer:
         self._restarts = 0
         return True
 
-    def was_cut(self) -> None:
-        """An entry has left out commands. The next one goes alone, since it may well be cut too."""
+    def was_cut(self, executed_count: int) -> None:
+        """An entry has left out commands. The next one goes alone, since it may well be cut too.
+
+        It is also shorter. Otherwise the log would hold each command of a costly batch dozens of times.
+        """
+        self._commands_after_cut = max(MIN_COMMANDS_AFTER_CUT, 2 * executed_count)
         self._restarts = 2
 
     def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
@@ -78,6 +85,8 @@ class Sequencer:
         start = next((place for place, origin in enumerate(origins) if origin >= self._turn), 0)
         runs: list[RawRun] = []
         commands_left, bytes_left = self._limits.max_entry_commands, self._limits.max_entry_bytes
+        if self._restarts > 0:
+            commands_left = min(commands_left, self._commands_after_cut)
         for origin in origins[start:] + origins[:start]:
             if commands_left <= 0 or bytes_left <= 0:
                 break

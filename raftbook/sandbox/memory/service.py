@@ -145,6 +145,9 @@ class MemoryService:
     def stood_still_s(self) -> float:
         return 0.0
 
+    async def wait_before_batch(self, *, timeout_s: float) -> bool:  # noqa: ARG002
+        return True
+
     def has_batch_of(self, _client: str, /) -> bool:
         return False
 

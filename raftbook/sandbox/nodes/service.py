@@ -62,7 +62,7 @@ class SandboxSubmissions(Submissions):
         ]
 
     async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
-        self._open_accounts(commands)
+        self._open_accounts(commands, batch_of)
         reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of)
         self._note_refusals(reports)
         return reports
@@ -87,10 +87,10 @@ class SandboxSubmissions(Submissions):
         """As `submit_own`, without waiting."""
         super().enter(commands, on_reports)
 
-    def _open_accounts(self, commands: Sequence[Submission | SessionCommand]) -> None:
-        """The commands of one node are executed in their order, so the money is there first."""
+    def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
+        """The commands of one origin are executed in their order, so the money is there first."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
-            self.enter_own(deposits, lambda _: None)
+            self._take(deposits, self._member.encoded(deposits), batch_of)
 
     def _note_refusals(self, reports: Sequence[Report]) -> None:
         for report in reports:

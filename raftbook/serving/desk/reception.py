@@ -8,7 +8,8 @@ with a single command share one. A request takes them by itself if it has a batc
 or if it must wait, which would hold up the others.
 
 Other clients may overtake a large batch that was answered with `pending`. Its own client may not, so its next commands
-wait here until the batch is executed.
+wait here until the batch is executed. The batch itself waits here for the commands that the node took before it.
+Nothing that waits here has been taken.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast, final
 
-from raftbook.errors import NotHeldError, OutcomeUnknownError, RaftbookError
+from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError
 from raftbook.queries.adjustments import lacks_terms
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
@@ -59,17 +60,32 @@ async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, fol
     return until
 
 
+async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str | None:
+    """Waits until a large batch overtakes nothing, and returns its `batch_of`. Raises RaftbookError.
+
+    The rest of a request whose first parts are taken waits only briefly. Then it follows these parts.
+    """
+    try:
+        takes_turns = await service.submissions.wait_before_batch(timeout_s=0.0 if is_rest else SUBMISSION_WAIT_S)
+    except BusyError:
+        if not is_rest:
+            raise
+        takes_turns = False
+    caller.check_current()
+    return caller.name if takes_turns else None
+
+
 async def _submit_together(
     service: Service, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
 ) -> Sequence[Report]:
     """Very many commands are entered in parts, with commands of others between them.
 
     But a client that does not wait asks for the reports by consecutive numbers. So the node takes its commands
-    together, and lets them take turns afterwards (cluster/batch_queue.py).
+    together, under the origin for batches, which takes turns with the other origins.
     """
     check_not_draining(service)
-    is_queued = wait_s == 0 and len(commands) > PART  # The queue keeps its batches in order.
-    until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_queued)
+    is_whole = wait_s == 0 and len(commands) > PART  # Batches have one origin, which keeps them in order.
+    until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_whole)
     when_joined()
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
@@ -77,8 +93,8 @@ async def _submit_together(
         left_s = max(0.0, until - clock())
         size = PART if left_s and not service.draining else len(commands)
         part = commands[len(reports) : len(reports) + size]
-        batch_of = caller.name if len(part) > PART else None
         try:
+            batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
             reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of)
         except RaftbookError as error:
             if not reports or isinstance(error, NotHeldError):  # That part was taken, but a snapshot has its reports.

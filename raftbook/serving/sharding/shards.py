@@ -45,7 +45,9 @@ class Upstream:
         cls, shard: Shard, *, api_key: str | None = None, transport: httpx.AsyncBaseTransport | None = None
     ) -> Upstream:
         settings: dict[str, Any] = {"api_key": api_key, "ca_file": shard.ca_file, "transport": transport}
-        return cls(shard.name, RaftbookClient(shard.nodes, timeout_s=TIMEOUT_S, prefer_leader=False, **settings))
+        # All traders share this client. A lost command of one must not hold up the others.
+        client = RaftbookClient(shard.nodes, timeout_s=TIMEOUT_S, prefer_leader=False, keep_order=False, **settings)
+        return cls(shard.name, client)
 
     async def aclose(self) -> None:
         await self.client.aclose()

@@ -55,7 +55,7 @@ class HeavyTrader:
 
     def _enter_round(self, node: SimulatedNode) -> None:
         with suppress(BusyError, StorageFullError, NotEnabledError):
-            node.enter(self._round(), batch_of=_NAME)
+            node.enter(self._round(), node.intake.batch_origin)
 
     def _order(self, account: str, side: Side, quantity: int, price: int = _PRICE) -> NewOrder:
         terms = OrderType.LIMIT, TimeInForce.GTC, Number(price, 0), Number(quantity, 0)
@@ -93,11 +93,11 @@ class HeavyTrader:
         cluster.wait(lambda: bool(cluster.table))  # Nodes that the log does not name are no members from then on.
         cluster.settle()
         host, commands = self._random.choice(cluster.members), self._round()
-        last_sequence = host.enter(commands, batch_of=_NAME) + len(commands) - 1
+        last_sequence = host.enter(commands, host.intake.batch_origin) + len(commands) - 1
         waits: list[int] = []
 
         def is_over() -> bool:
-            return host.state.exchange.watermarks.get(host.member.batches.origin, 0) >= last_sequence
+            return host.state.exchange.watermarks.get(host.intake.batch_origin, 0) >= last_sequence
 
         for node in cluster.members:
             self._trade_honestly(node, is_over, waits)

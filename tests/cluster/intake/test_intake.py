@@ -319,3 +319,16 @@ class TestFullOfWhatCannotBeExecuted:
             before, dots = dots, {(origin, sequence) for origin, items in held.items() for sequence in items}
             assert intake.taken > taken or dots <= before
             taken = intake.taken
+
+
+@pytest.mark.parametrize("limit", ["max_items", "max_bytes", "account_max_items"])
+def test_batches_have_the_limits_of_own_submissions_and_take_nobodys_room(limit):
+    intake, one = Intake("me", IntakeLimits(peer_max_items=1, **{limit: 2})), [("alice", b"x")]
+    intake.submit(one * 2, intake.batch_origin)
+    with pytest.raises(BusyError):
+        intake.submit(one, intake.batch_origin)
+    assert intake.delta({}, 10, 10) == [RawRun("me-batch", 1, (b"x", b"x"))]
+    assert intake.submit(one * 2) == 1
+    assert intake.merge(delta_of("a", 1, 1)) == 1
+    intake.advance(intake.batch_origin, 1)
+    assert intake.submit(one, intake.batch_origin) == 3

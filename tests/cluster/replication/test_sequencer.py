@@ -6,8 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftbook.cluster.intake import Intake
+from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.replication.sequencer import Sequencer, SequencerLimits
 from raftbook.vocabulary import RawRun
+from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES
 
 
 def offer(intake: Intake, origin: str, *raws: bytes, first: int = 1) -> None:
@@ -114,3 +116,28 @@ def test_everything_is_packed_in_order_and_once_within_the_limits(offered, max_c
             assert run.first_sequence == len(packed[run.origin]) + 1
             packed[run.origin] += run.raw_commands
     assert packed == offered
+
+
+def test_the_entry_after_a_cut_is_shorter_until_one_is_executed_whole():
+    intake, sequencer = Intake("me"), leader(SequencerLimits(max_entry_commands=2000))
+    offer(intake, "a", *[b"1"] * 3000)
+    sequencer.was_cut(200)
+    for executed, size in ((200, 400), (600, 2000)):
+        sequencer.restart_if_due({"a": executed}, 0)
+        assert sequencer.pack(intake, 0) == [RawRun("a", executed + 1, (b"1",) * size)]
+
+
+def test_a_later_order_passes_a_batch_of_the_largest_commands_on_its_way_to_the_log():
+    follower, intake, sequencer = Intake("n2"), Intake("n1"), leader()
+    gossip = Gossip(follower)
+    gossip.connected("n1")
+    follower.submit([("maker", bytes(MAX_COMMAND_BYTES))] * 10_000, follower.batch_origin)
+    for later in ([], [("alice", b"order")]):
+        follower.submit(later)
+        for _, deltas in gossip.due("n1"):
+            for delta in deltas:
+                intake.merge(delta)
+        runs = sequencer.pack(intake, 0)
+        assert sum(len(raw) for run in runs for raw in run.raw_commands) <= SequencerLimits().max_entry_bytes
+    assert len(intake) == 10_001
+    assert runs[0] == RawRun("n2", 1, (b"order",))

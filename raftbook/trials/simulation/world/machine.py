@@ -134,8 +134,8 @@ class Machine(ABC):
 
         If a submission was lost with its node, later ones of the same origin are never executed. They were `pending`.
         """
-        own = (self.intake, self.member.batches.waiting)
-        if any(self.state.exchange.watermarks.get(one.origin, 0) != one.last_sequence for one in own):
+        own = self.intake.last_sequences
+        if any(self.state.exchange.watermarks.get(origin, 0) != last for origin, last in own.items()):
             return True
         pending, watermarks = self.intake.state()
         return any(watermarks.get(origin, 0) + 1 in items for origin, items in pending.items())

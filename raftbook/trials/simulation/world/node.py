@@ -226,15 +226,14 @@ class SimulatedNode(Machine):
 
     # What a client, a test or the network does to it.
 
-    def enter(self, commands: Sequence[Command], batch_of: str | None = None) -> int:
+    def enter(self, commands: Sequence[Command], origin: str | None = None) -> int:
         """A client's commands; returns the sequence of the first. See `Member.submit_encoded`."""
         encoded = self.member.encoded(commands)
         # The log must have what the client sent. The member may only add a `not_after`.
         sent = [
             encode_command(one, decode_command(raw).not_after) for one, (_, raw) in zip(commands, encoded, strict=True)
         ]
-        origin = None if batch_of is None else self.member.batches.origin
-        return self._taken(self.member.submit_encoded(encoded, batch_of), sent, origin)
+        return self._taken(self.member.submit_encoded(encoded, origin), sent, origin)
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> int:
         encoded = self.member.encoded_for_session(account, steps)

@@ -9,7 +9,7 @@ import weakref
 
 import pytest
 
-from raftbook.cluster.batch_queue import TURN
+from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
 from raftbook.cluster.member.lost_connections import SILENT_REPORTS
 from raftbook.errors import BusyError
 from raftbook.serving.doors.fix.protocol.logged import READ_A_POLL
@@ -218,7 +218,9 @@ async def test_a_request_does_not_overtake_a_batch_of_its_client():
     async with Venue() as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.stall()
-        await node.submissions.submit([Tick()] * 2 * TURN + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1")
+        await node.submissions.submit(
+            [Tick()] * 9 * MAX_ENTRY_COMMANDS + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1"
+        )
         client.send(BUY.format("a"))
         await asyncio.sleep(0.5)
         node.resume()

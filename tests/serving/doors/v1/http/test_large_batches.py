@@ -7,12 +7,12 @@ import asyncio
 import httpx
 import pytest
 
-from raftbook.cluster.batch_queue import TURN
+from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
 from raftbook.errors import BusyError, MajorityNeededError
 from raftbook.formats.json import command_from_fields
 from raftbook.serving.desk.reception import PART
 from raftbook.serving.process.node_app import NodeApp
-from tests.support.keyed_venue import ALICE, assert_refused, config_with_keys, stream_of, venue_of
+from tests.support.keyed_venue import ALICE, BOB, assert_refused, config_with_keys, stream_of, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME, order, sell
 
@@ -102,15 +102,24 @@ async def test_a_node_that_refuses_a_later_part_says_that_some_was_taken(http, m
 # --- Batches that were answered with `pending` ---
 
 
-async def test_another_client_overtakes_it_and_its_reports_are_found_by_their_numbers(venue, alice, bob):
+async def test_another_client_overtakes_it():
+    venue = await venue_of(config_with_keys(max_in_flight_entries=1))
     node = venue.service
     node.stall()
-    first = (await alice.post("/v1/commands", json=BATCH, params=PENDING)).json()[0]
-    await bob.post("/v1/orders", json=sell(price="200"), params=PENDING)
-    assert node.status().intake_items == ORDERS + 1
+    async with venue.client(ALICE) as alice, venue.client(BOB) as bob:
+        await alice.post("/v1/commands", json=BATCH, params=PENDING)
+        await bob.post("/v1/orders", json=sell(price="200"), params=PENDING)
+        assert node.status().intake_items == ORDERS + 1
+        # This one would overtake either the batch or the order.
+        assert_refused(await alice.post("/v1/commands", json=BATCH[: PART + 1], params=PENDING), 429, "busy")
     node.resume()
 
-    assert node.state.exchange.order_by_client_id("bob", "b1").order_id <= TURN + 1
+    assert node.state.exchange.order_by_client_id("bob", "b1").order_id <= MAX_ENTRY_COMMANDS + 1
+
+
+async def test_its_reports_are_found_by_their_numbers(venue, alice):
+    first = (await alice.post("/v1/commands", json=BATCH, params=PENDING)).json()[0]
+    await venue.service.submissions.settle(timeout_s=1)
     reports = (await alice.get(first["next"], params={"count": ORDERS})).json()
     assert [report["order"]["client_order_id"] for report in reports] == [one["client_order_id"] for one in BATCH]
     assert_refused(await alice.get(first["next"], params={"count": ORDERS + 1}), 404, "not_held")

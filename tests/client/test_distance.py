@@ -1,0 +1,126 @@
+"""The order of a client's commands, and large batches, with 150 ms between the nodes. The client uses a follower."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.client import RaftbookClient
+from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
+from raftbook.errors import ProblemError
+from raftbook.formats.json import command_from_fields
+from raftbook.serving.desk.reception import PART
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.vocabulary.commands import Tick
+from tests.client.commands import new, numbered
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.sample_orders import ACME
+from tests.support.server import free_listener, serve, url_of
+
+ROUND_TRIP_S = 0.15
+BATCH = numbered(PART + 1)
+CANCEL_ALL = {"op": "cancel_all", "account": "alice"}
+
+
+@pytest.fixture
+async def leader():
+    listeners = [free_listener() for _ in range(3)]
+    leader = MemoryNode(make_config(*(url_of(one).removeprefix("http://") for one in listeners)))
+    leader.execute(command_from_fields("add_instrument", ACME))
+    leader.cluster_nodes.delay_s = ROUND_TRIP_S / 2
+    async with AsyncExitStack() as stack:
+        for node, listener in zip(leader.cluster_nodes.values(), listeners, strict=True):
+            await stack.enter_async_context(serve(NodeApp(node), listener))
+        yield leader
+
+
+@pytest.fixture
+def follower(leader):
+    return leader.cluster_nodes["n2"]
+
+
+@pytest.fixture
+async def client(leader):
+    async with RaftbookClient(leader.config.url("n2")) as client:
+        yield client
+
+
+async def test_a_batch_leaves_its_node_at_once_and_as_a_whole(leader, client):
+    await client.submit_once(BATCH)
+    await asyncio.sleep(0.75 * ROUND_TRIP_S)
+    leader.disconnect("n2")
+    await asyncio.sleep(2 * ROUND_TRIP_S)
+    assert len(leader.state.exchange.orders()) == len(BATCH)
+
+
+async def test_commands_keep_their_order_before_and_after_a_batch(leader, client):
+    await client.submit_once([*[{"op": "tick"}] * (PART - 2), new("old"), CANCEL_ALL])
+    assert (await client.submit_once(BATCH))[0]["origin"].endswith("-batch")
+    assert (await client.cancel("alice", client_order_id=f"a{PART}"))["status"] == "accepted"
+    assert [one.client_order_id for one in leader.state.exchange.orders()] == [f"a{n}" for n in range(PART)]
+
+
+@pytest.mark.parametrize("way", ["submit", "submit_once", "session", "pipeline"])
+async def test_it_does_not_overtake_a_pending_order_at_another_node(leader, follower, client, way):
+    leader.disconnect("n2")
+    await client.submit_once([new("a1")])
+    follower.draining = True
+    asyncio.get_running_loop().call_later(3, follower.connect)
+
+    if way == "submit":
+        await client.submit(CANCEL_ALL)
+    elif way == "submit_once":
+        await client.submit_once([CANCEL_ALL])
+    elif way == "session":
+        async with client.session() as session:
+            await session.submit(CANCEL_ALL)
+    else:
+        client._nodes.move_on(client.url)
+        assert [report async for report in client.pipeline([CANCEL_ALL])]
+
+    await asyncio.sleep(4)
+    assert leader.state.exchange.order_by_client_id("alice", "a1").status.label == "canceled"
+
+
+async def test_a_lost_order_holds_the_client_until_its_time_limit(leader, follower, client):
+    leader.disconnect("n2")
+    await client.submit_once([new("lost", valid_for_s=60)])
+    follower.draining = True
+
+    for send in (client.submit_many, client.submit_once):
+        with pytest.raises(ProblemError, match="nothing was sent"):
+            await send([new("held")])
+    await client.at(leader.config.url("n1")).submit(new("urgent"))
+    leader.pass_time(70 * 10**9)
+    await client.submit_once([new("later")], wait_s=1)
+
+    assert [one.client_order_id for one in leader.state.exchange.orders()] == ["urgent", "later"]
+
+
+async def test_without_keep_order_a_lost_order_holds_nothing(leader, follower):
+    async with RaftbookClient(leader.config.url("n2"), keep_order=False) as client:
+        leader.disconnect("n2")
+        await client.submit_once([new("lost", valid_for_s=60)])
+        follower.draining = True
+        assert (await client.submit(new("a1")))["status"] == "accepted"
+
+
+@pytest.mark.parametrize("node_id", ["n1", "n2"])
+async def test_a_node_that_stops_waits_for_all_that_it_holds_while_that_is_executed(leader, follower, node_id):
+    count = 2 * leader.config.limits.max_in_flight_entries * MAX_ENTRY_COMMANDS + 1
+    reports = await follower.submissions.submit([Tick()] * count, wait_s=0, batch_of="me")
+    await asyncio.sleep(ROUND_TRIP_S)
+    node = leader.cluster_nodes[node_id]
+    await node.submissions.settle(timeout_s=1.5 * ROUND_TRIP_S)
+    assert node.state.exchange.watermarks[reports[0].origin] == count
+
+
+async def test_a_node_that_must_leave_commands_behind_says_so(leader, follower, client):
+    leader.disconnect("n2")
+    await client.submit_once(numbered(2))
+    with capture_logs() as lines:
+        await follower.submissions.settle(timeout_s=1)
+    assert [line["commands"] for line in lines if line["event"] == "node stops with pending commands"] == [2]
