@@ -19,6 +19,22 @@ groups:
           summary: "There is no leader, so no order is executed"
           description: "A majority of the nodes must run and reach each other. `raftbook cluster status` shows which nodes are missing."
 
+      # Every reason of /v1/needs, except those with a rule of their own. The average also catches one that comes and goes.
+      - alert: RaftbookNeedsOperator
+        expr: max by (job, reason) (avg_over_time(raftbook_needs{reason!~"no_leader|disk_full|history_fails|history_filling|wrong_clock"}[5m])) > 0.3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The venue needs an operator: {{ $labels.reason }}"
+          description: "`raftbook cluster status --check` names the node or the instrument, the cause, and what to do."
+
+      - alert: RaftbookCertificateExpires
+        expr: raftbook_certificate_expiry_timestamp_seconds - time() < 7 * 24 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Then no client or peer can connect. Run `raftbook certs renew NAME`, and follow its advice."
+
       - alert: RaftbookNodeWithoutLeader
         expr: raftbook_has_leader == 0
         for: 30s

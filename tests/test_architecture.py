@@ -131,7 +131,7 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
         elif top in PACKAGES:
             is_kept_apart = any(within(name, [unit]) and within(imported, others) for unit, others in KEPT_APART)
             allowed = place_of(imported) <= place_of(name) and not is_kept_apart
-        elif top in UNPICKLERS:
+        elif top in UNPICKLERS or top == "select":  # select() takes no descriptor above 1,023; use `selectors`.
             allowed = False
         elif top == "pysyncobj":
             allowed = name in PYSYNCOBJ_IMPORTERS

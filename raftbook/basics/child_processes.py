@@ -1,4 +1,4 @@
-"""Starts Python processes that import what this one does, and nothing from the working folder.
+"""Starts Python processes that import what this one does, and nothing from the working folder. Tells how one ended.
 
 Python looks for modules in the working folder first. A user's `signal.py` there would run in place of Python's own.
 """
@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import re
+import signal
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from multiprocessing.context import SpawnContext
 from pathlib import Path
 from typing import Final
 
 _SAFE_PATH: Final = "PYTHONSAFEPATH"
+_NICENESS: Final = 10
 
 
 def module_command(module: str) -> list[str]:
@@ -50,3 +53,30 @@ def spawning() -> Iterator[SpawnContext]:
     finally:
         if not is_set:
             os.environ.pop(_SAFE_PATH, None)
+
+
+def yield_to_parent() -> None:
+    """Call this in a child of a node. The node then gets processors first, and Linux kills the child first."""
+    os.nice(_NICENESS)
+    with suppress(OSError):  # Other systems have no such file.
+        Path("/proc/self/oom_score_adj").write_bytes(b"1000")
+
+
+def how_it_ended(code: int) -> str:
+    """Continues "the process …" for a child that its parent has not killed. A negative `code` is a signal."""
+    if code >= 0:
+        return f"failed with exit code {code}"
+    kills = _kills_for_memory() if -code == signal.SIGKILL else 0
+    if kills == 0:
+        return f"was killed by signal {-code}"
+    count = "" if kills is None else f" (the kernel counts {kills} such kills in this control group)"
+    return f"was killed, most likely for lack of memory{count}; give the node more memory"
+
+
+def _kills_for_memory() -> int | None:
+    """How many processes of this control group Linux has killed for memory. None if the system does not tell."""
+    with suppress(OSError, IndexError):
+        group = re.findall(rb"(?m)^0::(.*)$", Path("/proc/self/cgroup").read_bytes())[0]
+        events = Path(f"/sys/fs/cgroup{os.fsdecode(group)}/memory.events").read_bytes()
+        return int(re.findall(rb"oom_kill (\d+)", events)[0])
+    return None

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.errors import AddressInUseError, ConfigError, RaftbookError
 
 
@@ -107,7 +108,10 @@ class Acceptor:
     The socket is the taker's to close.
     """
 
-    def __init__(self, listener: socket.socket, take: Callable[[socket.socket, str], None]) -> None:
+    def __init__(
+        self, listener: socket.socket, take: Callable[[socket.socket, str], None], jobs: Jobs | None = None
+    ) -> None:
+        self._jobs = jobs or Jobs()
         self._listener = listener
         self._take = take
         self._loop = asyncio.get_running_loop()
@@ -156,6 +160,7 @@ class Acceptor:
     def _pause_after(self, error: OSError) -> None:
         if self._pause is None and self._is_open:
             _log.error("a connection could not be accepted", error=str(error), pause_s=_PAUSE_S)
+            self._jobs.failed(Job.ACCEPTING, str(error))
             self._stop_accepting()
             self._pause = self._loop.call_later(_PAUSE_S, self._resume)
 

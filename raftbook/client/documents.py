@@ -802,6 +802,7 @@ class OperatorNeed(TypedDict):
         "upgrade_unfinished",
         "fix_reports_lost",
         "near_cap",
+        "job_fails",
         "unchecked",
     ]
     detail: str

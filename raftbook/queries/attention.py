@@ -37,6 +37,7 @@ ClusterReason = Literal[
     "upgrade_unfinished",
     "fix_reports_lost",
     "near_cap",
+    "job_fails",
     "unchecked",
 ]
 
@@ -130,11 +131,12 @@ class Condition(NamedTuple):
     history_fault: str | None
     history_gaps: Sequence[tuple[int, int]] | None
     history_filling: str | None = None
+    failing_jobs: Sequence[str] | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields what one node needs. It leaves out what only follows from a need of the `cluster`."""
-    name, now = node.node_id, datetime.fromtimestamp(now_ns // SECOND_NS, UTC)
+    name = node.node_id
     if not node.is_ready and cluster["quorum"] and cluster["leader"] is not None:
         detail = f"{name} is behind the leader, so its books are out of date; if it does not catch up, read its log"
         yield need("lagging", detail, name)
@@ -146,13 +148,7 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             f"{node.reserve_bytes >> 20:,} MiB; free some space"
         )
         yield need("disk_filling", detail, name)
-    for what, end, remedy in (
-        ("certificate", node.certificate_expires_at, f"`raftbook certs renew {name}`, and restart the node"),
-        ("CA", node.ca_expires_at, "`raftbook certs renew ca`, copy ca.pem to every machine, and restart the nodes"),
-    ):
-        if end is not None and end - now < EXPIRES_SOON:
-            detail = f"the {what} of {name} {'expired' if end < now else 'expires'} on {end:%Y-%m-%d}; run {remedy}"
-            yield need("certificate_expires", detail, name)
+    yield from process_needs(name, node.certificate_expires_at, node.ca_expires_at, node.failing_jobs or (), now_ns)
     if node.history_fault:
         yield _failing_history(name, node.history_fault)
     elif node.history_gaps is None:
@@ -161,7 +157,7 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
         (first, last), *others = node.history_gaps
         detail = (
             f"the history of {name} lacks log indexes {first:,} to {last:,}{', and later ones' if others else ''}; "
-            "start a node that has them, and it gets them from there"
+            "it gets them from its own log if that reaches back so far; otherwise start a node that has them"
         )
         yield need("history_gaps", detail, name)
     if node.history_filling:
@@ -171,6 +167,25 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             "`raftbook history follow` keeps a copy"
         )
         yield need("history_filling", detail, name)
+
+
+def process_needs(
+    name: str,
+    certificate_expires_at: datetime | None,
+    ca_expires_at: datetime | None,
+    failing_jobs: Iterable[str],
+    now_ns: int,
+) -> Iterator[dict[str, str]]:
+    """Yields the needs that a node and a shard gateway can both have."""
+    now = datetime.fromtimestamp(now_ns // SECOND_NS, UTC)
+    for what, end, remedy in (
+        ("certificate", certificate_expires_at, f"`raftbook certs renew {name}`, and restart {name}"),
+        ("CA", ca_expires_at, "`raftbook certs renew ca`, copy ca.pem to every machine, and restart the nodes"),
+    ):
+        if end is not None and end - now < EXPIRES_SOON:
+            detail = f"the {what} of {name} {'expired' if end < now else 'expires'} on {end:%Y-%m-%d}; run {remedy}"
+            yield need("certificate_expires", detail, name)
+    yield from (need("job_fails", f"{name} {failure}", name) for failure in failing_jobs)
 
 
 def _failing_history(node_id: str, fault: str) -> dict[str, str]:

@@ -17,7 +17,7 @@ import structlog
 from structlog.typing import Processor
 
 from raftbook.basics.journal import is_journal, with_priority
-from raftbook.errors import ConfigError
+from raftbook.errors import ConfigError, RaftbookError
 from raftbook.security.redaction import redacted
 
 LEVELS: Final = ("debug", "info", "warning", "error")
@@ -39,6 +39,14 @@ class _Formatter(structlog.stdlib.ProcessorFormatter):
 class _JournalHandler(logging.StreamHandler[TextIO]):
     def format(self, record: logging.LogRecord) -> str:
         return with_priority(super().format(record), record.levelname.lower())
+
+
+def cause_of(error: BaseException) -> str:
+    """One short line for an operator, without secrets."""
+    if isinstance(error, MemoryError):
+        return "it ran out of memory; give the node more memory"
+    text = str(error) if isinstance(error, RaftbookError | OSError) else f"{type(error).__name__}: {error}"
+    return redacted(text).partition("\n")[0][:500].encode(errors="backslashreplace").decode()
 
 
 def traceback_of(error: BaseException) -> str:

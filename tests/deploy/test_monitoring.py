@@ -94,7 +94,7 @@ def test_an_alert_says_how_bad_it_is_and_what_to_do(rule):
     assert len(rule["annotations"]["summary"]) > 10
     assert rule["annotations"]["description"].endswith(("`.", ".")), rule
     for command in re.findall(r"`raftbook ([a-z ]+)`", rule["annotations"]["description"]):
-        assert command.split()[0] in ("cluster", "fix", "node", "verify")
+        assert command.split()[0] in ("certs", "cluster", "fix", "node", "verify")
 
 
 def test_panels_lie_beside_and_below_each_other():

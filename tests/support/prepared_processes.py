@@ -24,6 +24,7 @@ from types import SimpleNamespace
 
 import msgspec
 
+from raftbook.basics import child_processes
 from raftbook.cluster.config import member_settings
 from raftbook.cluster.node import history_keeper
 from raftbook.records.history.worker import process as history_process
@@ -106,8 +107,8 @@ class ForkedHistory:
     def kill(self) -> None:
         os.kill(self.pid, signal.SIGKILL)
 
-    def wait(self) -> None:
-        os.waitpid(self.pid, 0)
+    def wait(self) -> int:
+        return os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
 
 
 class _Fork:
@@ -170,7 +171,7 @@ class PreparedHistory(_Fork):
 
 def _run_history(connection: socket.socket, settings: str, folder: Path) -> None:
     os.chdir(folder)
-    history_process._NICENESS = 0  # Beside busy tests, it would hardly get a processor.
+    child_processes._NICENESS = 0  # Beside busy tests, it would hardly get a processor.
     sys.argv = ["history", str(connection.detach()), settings, str(os.getppid())]
     history_process.main()
 

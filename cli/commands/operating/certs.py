@@ -93,18 +93,18 @@ def renew(
     """Renews certificates and keeps their private keys. --host replaces the host names of a node's certificate.
 
     A running node loads its new certificate on SIGHUP. If you renew the CA, its certificates stay valid, but all nodes
-    and clients need the new ca.pem before the old one expires.
+    and clients need the new ca.pem before the old one expires. A node reads ca.pem only when it starts.
     """
     from raftbook.security.certificate_files import CertificateFolder
 
     kept = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [kept.renew(name, hosts=hosts or None, now=now, days=days) for name in names]
-    _tell(
-        written,
-        output,
-        "next: copy each certificate to its machine, and send SIGHUP to the node; under systemd, restart it",
-    )
+    following = "next: copy each certificate to its machine, and send SIGHUP to the node; under systemd, restart it"
+    if "ca" in names:
+        others = ", copy each other certificate to its machine" if len(names) > 1 else ""
+        following = f"next: copy ca.pem to every node, gateway and client{others}, and restart them one by one"
+    _tell(written, output, following)
 
 
 @app.command()

@@ -10,6 +10,7 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.digest_comparison import Difference
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
@@ -58,11 +59,15 @@ TOLERANCE_S: Final = 1.0
 class DifferenceLog:
     """Tells each difference between digests once. Somebody has to look, if it is not this node that halts."""
 
-    def __init__(self) -> None:
+    def __init__(self, jobs: Jobs) -> None:
+        self._jobs = jobs
         self._told: set[Difference] = set()
 
     def review(self, differences: Iterable[Difference]) -> None:
+        self._jobs.succeeded(Job.COMPARISON)
         for difference in differences:
+            cause = f"that of {difference.peer} differs; `raftbook verify` names the node to rebuild"
+            self._jobs.failed(Job.COMPARISON, cause)
             if difference not in self._told:
                 self._told.add(difference)
                 _log.error(

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import gc
+import mmap
 import os
 import signal
 import warnings
 from collections.abc import Callable, Iterable
 from typing import Final, NoReturn
 
+from structlog import get_logger
+
+from raftbook.basics.child_processes import how_it_ended, yield_to_parent
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
-from raftbook.security.logs import traceback_of
+from raftbook.security.logs import cause_of, traceback_of
+
+_log = get_logger()
 
 CHILD_DONE: Final = 0
 CHILD_FAILED: Final = 1
@@ -20,11 +27,33 @@ CHILD_DIVERGED: Final = 2
 
 _STANDARD_ERROR: Final = 2
 KEPT_DESCRIPTOR: Final = 3
-_NICENESS: Final = 10
 _END_INTERVAL_S: Final = 0.01
 _LONGEST_SILENCE_S: Final = 600.0
 _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 1 << 16
+
+
+class Outcome:
+    """Carries the cause of a child's failure to its parent, in shared memory. Make it before the fork."""
+
+    def __init__(self) -> None:
+        try:
+            self._shared = mmap.mmap(-1, mmap.PAGESIZE)
+        except OSError as error:
+            raise StorageError(f"cannot start a process: {error}") from error
+
+    def record(self, work: Callable[[], object]) -> None:
+        """Does the `work`, in the child."""
+        try:
+            work()
+        except Exception as error:
+            self._shared.write(cause_of(error).encode())
+            raise
+
+    def describe(self, code: int) -> str:
+        """As `how_it_ended`, with the cause."""
+        cause = self._shared[:].rstrip(b"\0").decode(errors="replace")
+        return how_it_ended(code) + (cause and f": {cause}")
 
 
 def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
@@ -54,7 +83,9 @@ def _fork() -> int:
         try:
             return os.fork()
         except OSError as error:
-            raise StorageError(f"cannot start a process: {error}; raise the limit of processes (ulimit -u)") from error
+            is_memory = error.errno == errno.ENOMEM
+            fix = "give the node more memory" if is_memory else "raise the limit of processes (ulimit -u)"
+            raise StorageError(f"cannot start a process: {error}; {fix}") from error
 
 
 def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
@@ -63,14 +94,13 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         # A signal to all processes of a node is the node's to obey: it ends this one. Without this line Python would
         # write to the node's loop as well, over a socket that is closed below, and print that it cannot.
         signal.set_wakeup_fd(-1)
-        # Where processors are scarce, the nodes have them first.
-        os.nice(_NICENESS)
         # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.
         first_closed = KEPT_DESCRIPTOR
         if keep is not None:
             os.dup2(keep, KEPT_DESCRIPTOR)
             first_closed += 1
         os.closerange(first_closed, os.sysconf("SC_OPEN_MAX"))
+        yield_to_parent()
         work()
         code = CHILD_DONE
     except StateDivergedError as error:
@@ -103,18 +133,27 @@ async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
 
     Raises NotReadyError if the child fails or stays silent, and StorageError as `fork_child` does.
     """
+    outcome, ended, status = Outcome(), 0, 0
     reading, writing = os.pipe()
     try:
         try:
-            process_id = fork_child(lambda: _write(pieces), keep=writing)
+            process_id = fork_child(lambda: outcome.record(lambda: _write(pieces)), keep=writing)
         finally:
             os.close(writing)
         try:
-            return await _read(reading)
+            if (written := await _read(reading)) is not None:
+                return written
+            while not ended:  # It has closed the pipe, so it is ending.
+                await asyncio.sleep(_END_INTERVAL_S)
+                ended, status = os.waitpid(process_id, os.WNOHANG)  # noqa: ASYNC222 (it does not block)
+            cause = outcome.describe(os.waitstatus_to_exitcode(status))
+            _log.error("a process that computed an answer has ended", error=cause)
+            raise NotReadyError(f"the process that computes it {cause}")
         finally:
             # Of no use any more; until its end is taken note of, its id is nobody else's.
-            os.kill(process_id, signal.SIGKILL)
-            _reap(process_id)
+            if not ended:
+                os.kill(process_id, signal.SIGKILL)
+                _reap(process_id)
     finally:
         os.close(reading)
 
@@ -132,8 +171,8 @@ def _reap(process_id: int) -> None:
         asyncio.get_running_loop().call_later(_END_INTERVAL_S, _reap, process_id)
 
 
-async def _read(descriptor: int) -> list[bytes]:
-    """Reads until the child has ended, a little in each turn of the loop."""
+async def _read(descriptor: int) -> list[bytes] | None:
+    """Reads until the child has ended, a little in each turn of the loop. None if it has not written all."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     pieces: list[bytes] = []
     rest = bytearray()
@@ -153,6 +192,4 @@ async def _read(descriptor: int) -> list[bytes]:
         while _LENGTH_BYTES <= (end := _LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]) - 1) <= len(rest):
             pieces.append(bytes(rest[_LENGTH_BYTES:end]))
             del rest[:end]
-    if rest != bytes(_LENGTH_BYTES):
-        raise NotReadyError("the process that computes it failed; the node's log has the reason")
-    return pieces
+    return pieces if rest == bytes(_LENGTH_BYTES) else None

@@ -19,6 +19,7 @@ from typing import Final
 import msgspec
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.messages import (
     SIGNING_VERSION,
@@ -74,7 +75,11 @@ class HandoverKeeper:
         transport: PeerTransport,
         state: StateMachine,
         on_disk: Callable[[Callable[[], None]], None],
+        jobs: Jobs,
     ) -> None:
+        self._jobs = jobs
+        self._overdue = ""
+        """The text of the last handover that has not got its signatures in time."""
         self._signer, self._folder, self._transport, self._on_disk = signer, folder, transport, on_disk
         handovers, named_keys = _read(folder.disk)
         self._by_text = {handover.note.text: handover for handover in handovers}
@@ -159,6 +164,8 @@ class HandoverKeeper:
         handover = known if known is not None and merged == known.note else Handover.of(merged)
         if handover.is_complete:
             self._awaited.pop(note.text, None)
+            if note.text == self._overdue:
+                self._jobs.succeeded(Job.HANDOVER)
         if handover == known:
             return
         self._by_text[note.text] = handover
@@ -199,6 +206,9 @@ class HandoverKeeper:
                 del self._awaited[text]
                 old, new = self._by_text[text][:2]
                 if old.names != new.names or not {*old.verifiers} <= {*new.verifiers}:  # More than a first key.
+                    self._overdue = text
+                    cause = "too few voters have signed; start them, or publish the output of `raftbook cluster voters`"
+                    self._jobs.failed(Job.HANDOVER, cause)
                     _log.warning(
                         "too few voters have signed the handover to a new list of voters",
                         old_version=old.version,

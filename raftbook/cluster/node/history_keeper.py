@@ -20,7 +20,8 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 from structlog import get_logger
 
-from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import look_up_terms
@@ -31,12 +32,14 @@ from raftbook.records.history.worker.messages import (
     Answered,
     Ask,
     Confirmed,
+    Crashed,
     Evidence,
     Filled,
     Forget,
     Found,
     Frames,
     FromHistory,
+    JobResult,
     Kept,
     Missing,
     Notice,
@@ -45,12 +48,13 @@ from raftbook.records.history.worker.messages import (
     Sync,
     Synced,
     Told,
+    Trouble,
     Witness,
     decode_from_history,
     decode_symbols,
     frame,
 )
-from raftbook.security.logs import traceback_of
+from raftbook.security.logs import cause_of, traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.execution import EntryResult
@@ -61,7 +65,7 @@ _AnswerT = TypeVar("_AnswerT")
 _SEND_S: Final = 0.25
 _SEND_BYTES: Final = 1 << 20
 _MOST_WAITING_BYTES: Final = 256 << 20
-"""If the process has not confirmed so much, it is started again. Other nodes then have what it misses.
+"""If the process has not confirmed so much, it is started again. Other nodes or the log have what it misses.
 
 Only the older half is dropped. A long replay reaches this limit, and the file lacks only its end, maybe on all nodes.
 """
@@ -91,10 +95,12 @@ class HistoryKeeper:
         settings: Settings,
         state: Callable[[], StateMachine],
         agreed_time: Callable[[], int | None],
+        jobs: Jobs,
     ) -> None:
         """`agreed_time` returns the cluster's time in nanoseconds, or None while the node cannot know it."""
         self._settings = settings
         self._state = state
+        self._jobs = jobs
         self._agreed_time = agreed_time
         self._time_timer: asyncio.TimerHandle | None = None
         self._on_missing: Callable[[Missing], None]
@@ -123,6 +129,10 @@ class HistoryKeeper:
         """Why the process that runs now cannot write."""
         self._ends = 0
         """How often the process has ended since it last kept something."""
+        self._cause = ""
+        """Why the process that runs now ends, if it has said so or the node kills it."""
+        self._last_cause = ""
+        self._exit_code = 0
         self._process: Process | None = None
         self._writer: asyncio.StreamWriter | None = None
         self._running: asyncio.Task[None] | None = None
@@ -154,7 +164,7 @@ class HistoryKeeper:
     def fault(self) -> str | None:
         """Why the history does not work, or None."""
         if not self._trouble and self._ends >= _ENDS_OF_A_FAULT:
-            return f"its process has ended {self._ends} times in a row; the log of the node says why"
+            return f"its process has ended {self._ends} times in a row: {self._last_cause}"
         return self._trouble or None
 
     # What the log tells.
@@ -206,6 +216,7 @@ class HistoryKeeper:
         if self._waiting_bytes > _MOST_WAITING_BYTES and self._process is not None:
             while self._waiting_bytes > _MOST_WAITING_BYTES // 2:
                 self._waiting_bytes -= _counted_bytes(self._waiting.popleft()[1])
+            self._cause = self._trouble or "it fell too far behind the log; check the disk and the processors"
             self._process.kill()
 
     def _tell_time(self) -> None:
@@ -289,17 +300,22 @@ class HistoryKeeper:
 
     async def _run(self) -> None:
         while True:
-            failure = ""
+            failure = self._cause = ""
             try:
-                await self._serve()
+                with suppress(ConnectionError):
+                    await self._serve()
             except Exception as error:  # noqa: BLE001 (whatever it is, orders do not depend on it)
-                failure = traceback_of(error)
+                failure, self._cause = traceback_of(error), cause_of(error)
             if self._is_stopping:
                 return
             self._trouble = ""
             self._ends += 1
             self._is_first_process = False
-            _log.error("the process of the history has ended, and is started again", error=failure)
+            self._last_cause = self._cause or f"the process {how_it_ended(self._exit_code)}"
+            self._jobs.failed(Job.HISTORY_PROCESS, self._last_cause)
+            for job in (Job.HISTORY_INDEX, Job.HISTORY_COPY):  # The next process reports them anew.
+                self._jobs.succeeded(job)
+            _log.error("the process of the history has ended, and is started again", error=failure or self._last_cause)
             await asyncio.sleep(_RESTART_S)
 
     def _start_process(self, connection: socket.socket) -> Process:
@@ -356,7 +372,7 @@ class HistoryKeeper:
             self._writer = self._found = None
             self._has_asked_to_sync = False
             self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
-            self._process.wait()
+            self._exit_code = self._process.wait()
 
     def _hear(self, message: FromHistory) -> None:
         if isinstance(message, Answered):
@@ -375,10 +391,23 @@ class HistoryKeeper:
             self._compare(message)
         elif isinstance(message, Filled):
             self.used_ratio = message.ratio
-        elif isinstance(message, Notice):
-            _log.warning(message.event, **message.details)
         elif isinstance(message, Missing):
             self._on_missing(message)
+        else:
+            self._hear_of_health(message)
+
+    def _hear_of_health(self, message: Notice | Crashed | JobResult | Trouble) -> None:
+        if isinstance(message, Notice):
+            _log.warning(message.event, **message.details)
+        elif isinstance(message, Crashed):
+            self._cause = message.cause
+        elif isinstance(message, JobResult):
+            job = Job[message.name]
+            if message.cause:
+                _log.warning(f"the node could not {job.task}", reason=message.cause)
+                self._jobs.failed(job, message.cause)
+            else:
+                self._jobs.succeeded(job)
         else:
             self._trouble = message.reason
             if message.reason:

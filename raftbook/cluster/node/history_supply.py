@@ -1,8 +1,9 @@
-"""What the history of a node misses, it gets from the other nodes.
+"""What the history of a node misses, it gets from the other nodes or from its own log.
 
 A node misses a part of the log after it got a snapshot, and all of it if its history was lost. It asks one node after
-the other, a page at a time. If none has the next part, it goes on with a gap, in which it has only the latest trades of
-its state. The history asks for its gaps again and again.
+the other, a page at a time. If none has the next part, it executes its own log again, which costs more. If that lacks
+the part too, it goes on with a gap, in which it has only the latest trades of its state.
+The history asks for its gaps again and again.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import msgspec
 from structlog import get_logger
 
 from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.replication.network.messages import (
     HISTORY_VERSION,
     Hello,
@@ -49,6 +51,8 @@ class HistorySupply:
     """The other nodes of the cluster."""
     _state: Callable[[], StateMachine]
     _clock: Callable[[], float]
+    _replay: LogReplay
+    _awaits_replay: bool = False
     _able: set[str] = field(default_factory=set)
     """Peers whose release has a history."""
     _missing: Missing | None = None
@@ -81,7 +85,7 @@ class HistorySupply:
 
     def review(self) -> None:
         """To be called every so often."""
-        if self._missing is None:
+        if self._missing is None or (self._awaits_replay and self._replay.is_running):
             return
         if self._asked is not None:
             peer, asked_at = self._asked
@@ -108,7 +112,9 @@ class HistorySupply:
     def _ask(self) -> None:
         missing, connected = self._missing, self._transport.connected
         assert missing is not None
-        self._asked = None
+        self._asked, self._awaits_replay = None, False
+        if self._replay.is_running and self._ask_own_log(missing):
+            return
         for peer in connected:
             if peer in self._able and peer not in self._unable:
                 self._asked = peer, self._clock()
@@ -120,12 +126,29 @@ class HistorySupply:
         if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
             self._unable.clear()  # They are asked again at the next review.
             return
-        complete_from = min([missing.up_to + 1, *lacking.values()])
+        if self._ask_own_log(missing):
+            return
+        begins = (missing.up_to + 1, self._replay.complete_from, *lacking.values())
+        complete_from = min((begin for begin in begins if begin > missing.after + 1), default=missing.up_to + 1)
         trades = []
         if missing.is_urgent:
             _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
             trades = self._latest_trades(complete_from - 1)
         self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades)))
+
+    def _ask_own_log(self, missing: Missing) -> bool:
+        self._awaits_replay = self._replay.may_have(missing)
+        if self._awaits_replay:
+            self._replay.ask(missing, self._replayed)
+        return self._awaits_replay
+
+    def _replayed(self, missing: Missing, items: Items) -> None:
+        if missing is not self._missing:
+            return
+        if items.complete_from > missing.after + 1:
+            self._ask()
+        else:
+            self._supply(missing, items)
 
     def _latest_trades(self, up_to: int) -> list[bytes]:
         """As many as follow each other without a gap. O(books and those trades)."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.config.cluster import NodeConfig
 from raftbook.cluster.member.member import Member
 from raftbook.errors import (
@@ -25,7 +25,8 @@ TELL_AGAIN_S: Final = 5.0
 class OwnRecord:
     """Call its methods now and then. They submit a command where the log differs."""
 
-    def __init__(self, member: Member, own: NodeConfig, clock: Callable[[], float]) -> None:
+    def __init__(self, member: Member, own: NodeConfig, clock: Callable[[], float], jobs: Jobs) -> None:
+        self._jobs = jobs
         self._member = member
         self._own = own
         self._clock = clock
@@ -45,6 +46,7 @@ class OwnRecord:
             return
         if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
             self._tells_addresses_at = float("inf")
+            self._jobs.succeeded(Job.ADDRESSES)
             return
         self._tells_addresses_at = self._clock() + TELL_AGAIN_S
         _log.warning(
@@ -53,8 +55,16 @@ class OwnRecord:
             api_address=record.api_address,
             fix="if this line repeats, another node has one of them; move that one with `raftbook cluster add-node`",
         )
-        with contextlib.suppress(BusyError, StorageFullError):
-            member.submit([AddNode(own.id, own.peer_address, own.api_address)])
+        cause = "the log keeps the old ones; if another node has a new one, move it with `raftbook cluster add-node`"
+        self._submit(Job.ADDRESSES, AddNode(own.id, own.peer_address, own.api_address), cause)
+
+    def _submit(self, job: Job, command: AddNode, cause: str) -> None:
+        """Each attempt counts as failed until the log has the change."""
+        try:
+            self._member.submit([command])
+        except (BusyError, StorageFullError) as error:
+            cause = str(error)
+        self._jobs.failed(job, cause)
 
     def tell_key(self, key: str) -> bool:
         """Enters the public half of this node's signing key, if the log has another one or none. True if it did."""
@@ -62,6 +72,7 @@ class OwnRecord:
         exchange = member.state.exchange
         record = exchange.nodes.get(own.id)
         if record is None or record.removed_at is not None or record.signing_key == key:
+            self._jobs.succeeded(Job.SIGNING_KEY)
             return False
         # The command repeats the addresses in the log. It must not undo a move that is on its way.
         has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
@@ -73,7 +84,7 @@ class OwnRecord:
                     "this node has a new signing key, so the list of voters may change",
                     fix="publish the output of `raftbook cluster voters`",
                 )
-            with contextlib.suppress(BusyError, StorageFullError):
-                member.submit([AddNode(own.id, record.peer_address, record.api_address, signing_key=key)])
+            command = AddNode(own.id, record.peer_address, record.api_address, signing_key=key)
+            self._submit(Job.SIGNING_KEY, command, "the log does not keep it; check that no other process has this id")
             return True
         return False

@@ -24,6 +24,7 @@ from prometheus_client.core import Metric
 from structlog import get_logger
 
 from raftbook.basics.file_names import HISTORY_FOLDER
+from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.member import REPORT_S, Member
@@ -46,6 +47,7 @@ from raftbook.cluster.node.handover_keeper import HandoverKeeper
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.history_supply import HistorySupply
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
+from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.node.log_writer import LogWriter, Worker, WorkerThread
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
@@ -81,6 +83,7 @@ from raftbook.errors import (
 )
 from raftbook.notary.handovers import Handover
 from raftbook.records.feed import Feed
+from raftbook.records.history.extent import Span
 from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.security.tls import NodeTls
 from raftbook.state_machine import StateMachine
@@ -124,6 +127,7 @@ class NodeService:
         self.draining = False
         self.tls: NodeTls | None = None
         self.clock = clock
+        self.jobs = Jobs(clock)
         self._new_history = new_history
         self._new_submissions = new_submissions
         self._wall_clock_ns = wall_clock_ns
@@ -150,7 +154,7 @@ class NodeService:
         self._started_at = float("inf")
         self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
         self._has_joined = False
-        self._difference_log = DifferenceLog()
+        self._difference_log = DifferenceLog(self.jobs)
         self._step_scheduled = False
         self._reporting: asyncio.TimerHandle | None = None
         self._reports = 0
@@ -165,6 +169,7 @@ class NodeService:
         self.peer_signatures: PeerSignatures
         self._feed_keeper: FeedKeeper
         self.history: HistoryKeeper
+        self._log_replay: LogReplay
         self._history_supply: HistorySupply
         self._snapshots: NodeSnapshots
         self._freshness: Freshness
@@ -202,9 +207,9 @@ class NodeService:
         self.submissions = self._new_submissions(
             self.config, self._member, self.cluster, self._measurements, self.clock, self._on_taken
         )
-        self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock)
+        self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock, self.jobs)
         self._handover_keeper = HandoverKeeper(
-            self.signer, self._folder, transport, self._member.state, self._writer.call
+            self.signer, self._folder, transport, self._member.state, self._writer.call, self.jobs
         )
         self.peer_signatures = PeerSignatures(transport.send)
         self._feed_keeper = FeedKeeper(
@@ -223,9 +228,16 @@ class NodeService:
             lambda: self._member.state,
             # Until it is ready, a node may know no clock but its own.
             lambda: self.log_time_now if self.ready else None,
+            self.jobs,
         )
+        self._log_replay = LogReplay(self._folder.disk.path(""), self._held_entries, self.jobs, self.clock)
         self._history_supply = HistorySupply(
-            self.history, transport, lambda: self.cluster.nodes.peers, lambda: self._member.state, self.clock
+            self.history,
+            transport,
+            lambda: self.cluster.nodes.peers,
+            lambda: self._member.state,
+            self.clock,
+            self._log_replay,
         )
         self._snapshots = NodeSnapshots(
             self._member,
@@ -234,6 +246,7 @@ class NodeService:
             self.history.has_synced,
             self._timers.stalls,
             self._run,
+            self.jobs,
         )
         self._beside_the_log = {
             HistoryRequest: self._history_supply.requested,
@@ -247,6 +260,10 @@ class NodeService:
         self._freshness = Freshness(stale_after_s, self._member.state.exchange.time or self._wall_clock_ns())
         # Before anybody can submit anything. From now on the log writer's thread measures.
         self._measured(self._disk_watch.measure(self._folder.wal.size_bytes))
+
+    def _held_entries(self) -> Span:
+        status = self._member.status
+        return Span(status.base_index, min(status.applied_index, status.durable_index))
 
     def _remember_recent(self) -> None:
         try:
@@ -318,6 +335,7 @@ class NodeService:
         self._pulse.stop()
         self._snapshots.stop()
         self.peer_signatures.stop()
+        await self._log_replay.stop()
         await self.history.stop()
         self.cluster.keep_nodes()
         self._handover_keeper.store()

@@ -20,14 +20,16 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.member import Member
-from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, fork_child
+from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, Outcome, fork_child
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
 from raftbook.cluster.node.replaced_states import ReplacedStates
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
 from raftbook.errors import StateDivergedError, StorageError, StorageFullError
+from raftbook.security.logs import cause_of
 from raftbook.state_machine import StateMachine
 
 _log = get_logger()
@@ -49,6 +51,7 @@ class _Child:
     index: int
     term: int
     started_at: float
+    outcome: Outcome
     is_abandoned: bool = False
 
 
@@ -87,11 +90,12 @@ class SnapshotWriter:
 
         started_at, cpu_began_at = self.clock(), time.thread_time()
         try:
-            process_id = fork_child(write)
+            outcome = Outcome()
+            process_id = fork_child(lambda: outcome.record(write))
         except StorageError as error:
             raise StorageError(f"the snapshot of entry {index} could not be started: {error}") from error
         self.fork_cpu_s = time.thread_time() - cpu_began_at
-        self._child = _Child(process_id, index, term, started_at)
+        self._child = _Child(process_id, index, term, started_at, outcome)
 
     def poll(self, may_adopt: Callable[[int], bool]) -> SnapshotInfo | None:
         """The snapshot that has just become the store's newest, or None.
@@ -136,7 +140,7 @@ class SnapshotWriter:
                 f"the snapshot of entry {child.index} was not written within {self.time_limit_s:g} s, so "
                 "its process was stopped; check whether the disk hangs or the machine is overloaded"
             )
-        raise StorageError(f"the process that wrote the snapshot of entry {child.index} failed with exit code {code}")
+        raise StorageError(f"the process that wrote the snapshot of entry {child.index} {child.outcome.describe(code)}")
 
     def abandon(self) -> bool:
         """End a child that is still writing, for the space that its file takes; True where there was one to end.
@@ -193,6 +197,7 @@ class NodeSnapshots:
     stalls: StallMeter
     run: Callable[[Callable[[], None]], None]
     """Calls an action on the loop, and halts the node if that raises."""
+    jobs: Jobs
     replaced: ReplacedStates = field(default_factory=ReplacedStates)
     _installing: Installation | None = None
     _is_leaving: bool = False
@@ -214,12 +219,14 @@ class NodeSnapshots:
                 self.log_writer.compact(self.member.snapshot_written(info.index))
                 self._remove_superseded()
                 self._written = info
+                self.jobs.succeeded(Job.SNAPSHOT)
             due = self.member.snapshot_due()
             if due is not None and not self.writer.is_busy and self.writer.clock() >= self._not_before:
                 self.stalls.take_recent_s()
                 self.writer.start(*due, self.member.encode_state)
         except StorageError as error:
             _log.error("snapshot failed; the node will try again soon", error=str(error), retry_s=RETRY_S)
+            self.jobs.failed(Job.SNAPSHOT, str(error))
             self._not_before = self.writer.clock() + RETRY_S
 
     async def leave(
@@ -291,8 +298,11 @@ class NodeSnapshots:
             self.member.raft.as_follower.install(installation)
             self.replaced.add((own if self.member.state is received else received).exchange)
             self._remove_superseded()
+            self.jobs.succeeded(Job.INSTALLATION)
+            self.jobs.succeeded(Job.SNAPSHOT)  # None is due any more.
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):
+            self.jobs.failed(Job.INSTALLATION, cause_of(failure))
             self.member.raft.as_follower.installation_failed(
                 installation, lacks_space=isinstance(failure, StorageFullError)
             )

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from prometheus_client.core import Metric
 
 from raftbook import __version__
+from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import BinanceConfig, Config, NodeConfig, SecurityConfig
 from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
@@ -67,6 +68,7 @@ class MemoryService:
     has_joined = ready = reaches_majority = True
 
     def __init__(self, config: Config, start_ns: int) -> None:
+        self.jobs = Jobs()
         limits = replace(config.limits, key_requests_per_s=0, address_requests_per_s=0)
         self.config = replace(config, nodes=(NODE,), limits=limits, security=SecurityConfig(), binance=BinanceConfig())
         self.clock = asyncio.get_running_loop().time

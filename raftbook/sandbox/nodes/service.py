@@ -196,7 +196,7 @@ class _Fork:
         os.kill(self._process_id, signal.SIGKILL)
 
     def wait(self) -> int:
-        return os.waitpid(self._process_id, 0)[1]
+        return os.waitstatus_to_exitcode(os.waitpid(self._process_id, 0)[1])
 
 
 class _ForkedHistory(HistoryKeeper):

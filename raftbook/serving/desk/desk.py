@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import structlog
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import BusyError, ProblemError, RaftbookError
 from raftbook.records.feed import Channel
@@ -53,7 +54,8 @@ class SubscriptionOptions(NamedTuple):
 class Desk(ABC):
     """Use it only on the event loop of its process. Without `keys`, no keys are required."""
 
-    def __init__(self, limits: LimitsConfig, rules: Rules, keys: Keys | None = None) -> None:
+    def __init__(self, limits: LimitsConfig, rules: Rules, keys: Keys | None = None, jobs: Jobs | None = None) -> None:
+        self.jobs = jobs or Jobs()
         self.limits = limits
         self.keys = keys
         self.slices = Slices()
@@ -93,6 +95,7 @@ class Visit(ABC):
         self.caller = caller
         self.client = client
         self._limits = desk.limits
+        self._jobs = desk.jobs
         self._canceled_at_end: dict[str, CancelAll] = {}
         if desk.keys is not None:
             desk.keys.watch(self)
@@ -114,6 +117,7 @@ class Visit(ABC):
                 await self._cancel_all(command)
             except RaftbookError as error:
                 _log.warning("orders not canceled after a disconnection", account=command.account, error=str(error))
+                self._jobs.failed(Job.CANCEL_ON_DISCONNECT, f"the error was `{error.code}`; its log names the account")
 
     # Commands.
 

@@ -55,7 +55,7 @@ class NodeDesk(Desk):
         keys = ClusterKeys(service) if config.security.require_keys else None
         current = None if keys is None else keys.current
         rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
-        super().__init__(config.limits, rules, keys)
+        super().__init__(config.limits, rules, keys, service.jobs)
         self._service = service
         self._reception = RequestReception(service, Caller(rules, ""))
         self.clock = service.clock

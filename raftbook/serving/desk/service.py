@@ -7,6 +7,7 @@ from typing import Protocol
 
 from prometheus_client.core import Metric
 
+from raftbook.basics.jobs import Jobs
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
@@ -59,6 +60,8 @@ class Service(Reads, Protocol):
 
     @property
     def submissions(self) -> Submissions: ...
+    @property
+    def jobs(self) -> Jobs: ...
     @property
     def clock(self) -> Callable[[], float]: ...
     @property

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 from contextlib import suppress
 from typing import Final
 
 import msgspec
 
-from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path, yield_to_parent
 from raftbook.errors import InvalidCommandError
 from raftbook.serving.group.roster import Roster, read_roster
 
@@ -37,9 +38,11 @@ async def read_roster_apart(
             async with asyncio.timeout(_TIMEOUT_S):
                 output, _ = await process.communicate(msgspec.msgpack.encode(arguments))
     finally:
-        if process.returncode is None:
+        if (code := process.returncode) is None:
             process.kill()
         await process.wait()
+    if code == -signal.SIGKILL:
+        raise InvalidCommandError(f"the process that read the roster {how_it_ended(code)}")
     if process.returncode:
         raise InvalidCommandError(
             "the roster is too large or damaged; copy its rows into a new sheet, or save it as CSV"
@@ -53,6 +56,7 @@ async def read_roster_apart(
 def main() -> None:
     import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
 
+    yield_to_parent()
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with suppress(ValueError):  # The limit is lower already, or the system has none.
         resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))

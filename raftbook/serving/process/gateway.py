@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from starlette.types import Receive, Scope, Send
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, is_loopback, parse_address
 from raftbook.errors import ConfigError
@@ -53,7 +54,10 @@ class ShardGateway:
         listen_address: str,
         connect: Callable[[Shard], Upstream] = Upstream.of_shard,
         requests_per_s: int = 0,
+        tls: NodeTls | None = None,
     ) -> None:
+        self.jobs = Jobs()
+        self._tls = tls
         self.server_figures: Callable[[], ServerFigures] = ServerFigures
         """Of the server that it runs in."""
         self._file = file
@@ -91,8 +95,8 @@ class ShardGateway:
             if way not in self._upstreams:
                 self._upstreams[way] = self._connect(way)
             upstreams[shard.name] = self._upstreams[way]
-        desk = ShardDesk(Shards(shard_map, upstreams), self._file.limits, self._rules)
-        door = door_of_gateway(desk, self._requests.collect, lambda: self.server_figures().collect())
+        desk = ShardDesk(Shards(shard_map, upstreams), self._file.limits, self._rules, jobs=self.jobs)
+        door = door_of_gateway(desk, self._tls, self._requests.collect, lambda: self.server_figures().collect())
         security = self._file.security
         origins = AllowedOrigins(lambda: [self._listen_address], self._listen_address, security.allowed_origins)
         return Entrance([door], partial(admit, desk), origins, self._requests, security.trusted_proxies)
@@ -158,8 +162,10 @@ def make_server(
     if requests_per_s is None:
         is_local = is_loopback(parse_address(listen_address).host)
         requests_per_s = 0 if is_local else DEFAULT_ADDRESS_REQUESTS_PER_S
-    gateway = ShardGateway(file, listen_address, connect, requests_per_s)
-    server = BoundedServer(lambda _: gateway, file.limits, tls=None if tls is None else tls.for_clients)
+    gateway = ShardGateway(file, listen_address, connect, requests_per_s, tls)
+    server = BoundedServer(
+        lambda _: gateway, file.limits, tls=None if tls is None else tls.for_clients, jobs=gateway.jobs
+    )
     gateway.server_figures = server.figures
     return server, gateway
 
@@ -171,10 +177,12 @@ def reload(gateway: ShardGateway, shards_file: str, tls: NodeTls | None) -> None
         gateway.take(shard_map)
     except ConfigError as error:
         _log.error("shards not reloaded", code=error.code, error=str(error))
+        gateway.jobs.failed(Job.SHARDS_RELOAD, str(error))
     else:
+        gateway.jobs.succeeded(Job.SHARDS_RELOAD)
         _log.info("shards reloaded", shards=shard_map.names)
     if tls is not None:
-        reload_tls(tls)
+        reload_tls(tls, gateway.jobs)
 
 
 async def _serve(

@@ -191,7 +191,7 @@ async def _serve(
     service.start()
     stop = stop_signal()
     if tls is not None:
-        loop.add_signal_handler(signal.SIGHUP, reload_tls, tls)
+        loop.add_signal_handler(signal.SIGHUP, reload_tls, tls, service.jobs)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
     fix_door = open_fix_door(server.server_state.app, server, node_id)

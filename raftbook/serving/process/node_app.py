@@ -74,4 +74,4 @@ def open_fix_door(app: ASGIApp, server: BoundedServer, node_id: str) -> FixDoor 
 
 
 def server_of(service: Node, tls: ssl.SSLContext | None = None) -> BoundedServer:
-    return BoundedServer(partial(NodeApp, service), service.config.limits, tls=tls)
+    return BoundedServer(partial(NodeApp, service), service.config.limits, tls=tls, jobs=service.jobs)

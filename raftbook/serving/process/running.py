@@ -10,6 +10,7 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import CertificateError
 from raftbook.queries.attention import EXPIRES_SOON
@@ -48,13 +49,15 @@ def load_tls(security: SecurityConfig, name: str, hosts: list[str]) -> NodeTls |
     return tls
 
 
-def reload_tls(tls: NodeTls) -> None:
+def reload_tls(tls: NodeTls, jobs: Jobs) -> None:
     """Renewed certificates, from the next handshakes on; what is unfit is told, and the old ones stay in use."""
     try:
         tls.reload(now=datetime.now(UTC))
     except CertificateError as error:
         _log.error("certificates not reloaded", code=error.code, error=str(error))
+        jobs.failed(Job.CERTIFICATE_RELOAD, str(error))
     else:
+        jobs.succeeded(Job.CERTIFICATE_RELOAD)
         _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
         _log_expiry(tls)
 

@@ -14,6 +14,7 @@ from typing import Final
 from starlette.types import ASGIApp
 from structlog import get_logger
 
+from raftbook.basics.jobs import Jobs
 from raftbook.basics.listening import Acceptor, connect_protocol
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import ProblemError
@@ -67,7 +68,9 @@ class BoundedServer:
         limits: LimitsConfig,
         *,
         tls: ssl.SSLContext | None = None,
+        jobs: Jobs | None = None,
     ) -> None:
+        self.jobs = jobs or Jobs()
         self.server_state = ServerState(make(self.figures), limits)
         self.started = False
         self.should_exit = False
@@ -104,7 +107,7 @@ class BoundedServer:
 
         The caller closes the acceptor.
         """
-        acceptor = Acceptor(listener, partial(self._take, new))
+        acceptor = Acceptor(listener, partial(self._take, new), self.jobs)
         try:
             acceptor.start(LISTEN_BACKLOG)
         except OSError:

@@ -14,6 +14,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Literal, cast
 
+from raftbook.basics.jobs import Jobs
 from raftbook.client import Feed, Session
 from raftbook.client.submitting import LIFETIME_S, with_not_after
 from raftbook.client.transport.authentication import steady_ns
@@ -34,8 +35,10 @@ from raftbook.vocabulary.commands import CancelAll
 
 
 class ShardDesk(Desk):
-    def __init__(self, shards: Shards, limits: LimitsConfig, rules: Rules, keys: Keys | None = None) -> None:
-        super().__init__(limits, rules, keys)
+    def __init__(
+        self, shards: Shards, limits: LimitsConfig, rules: Rules, keys: Keys | None = None, jobs: Jobs | None = None
+    ) -> None:
+        super().__init__(limits, rules, keys, jobs)
         self.shards = shards
 
     def visit(self, caller: Caller, client: Client) -> Visit:

@@ -68,7 +68,7 @@ async def test_one_that_fails_says_why(capfd):
     def fail() -> bytes:
         raise ValueError("no such state: /v1/stream?token=hunter2")
 
-    with pytest.raises(NotReadyError, match="failed"):
+    with pytest.raises(NotReadyError, match=r"exit code 1: ValueError: no such state: /v1/stream\?token=…$"):
         await computed_by_child(fail, timeout_s=10)
     assert "ValueError: no such state: /v1/stream?token=…\n" in capfd.readouterr().err
 
@@ -100,3 +100,14 @@ async def test_no_descriptor_is_left_open(monkeypatch):
     with pytest.raises(StorageError, match="no more processes"):
         await computed_by_child(lambda: b"x", timeout_s=10)
     assert descriptors() == open_before
+
+
+async def test_the_kernel_kills_a_child_before_its_parent():
+    assert await computed_by_child(Path("/proc/self/oom_score_adj").read_bytes, timeout_s=60) == b"1000\n"
+
+
+@pytest.mark.parametrize(("kills", "words"), [(0, "by signal 9"), (2, "lack of memory"), (None, "lack of memory")])
+async def test_one_that_is_killed_is_named_so(monkeypatch, kills, words):
+    monkeypatch.setattr("raftbook.basics.child_processes._kills_for_memory", lambda: kills)
+    with pytest.raises(NotReadyError, match=words):
+        await computed_by_child(lambda: os.kill(os.getpid(), signal.SIGKILL), timeout_s=60)

@@ -17,15 +17,28 @@ import uvloop
 from cli.commands.operating.cluster import _with_histories
 from cli.common.diagnosis import advice
 from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.basics.jobs import Jobs
 from raftbook.client import RaftbookClient
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.offline import StoredNode
+from raftbook.cluster.offline.history_pages import HistoryPages
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
-from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event
+from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event, log_index_of
 from raftbook.records.history.money.sums import fees_in
-from raftbook.records.history.questions import Candles, Find, FindCandles, FindFees, Page, Totals
-from raftbook.records.history.worker.messages import Ask, Forget, Found, Frames, Settings, decode_from_node, frame
+from raftbook.records.history.questions import Candles, Find, FindCandles, FindFees, FindItems, Items, Page, Totals
+from raftbook.records.history.store import decompress
+from raftbook.records.history.worker.messages import (
+    Ask,
+    Forget,
+    Found,
+    Frames,
+    Missing,
+    Settings,
+    decode_from_node,
+    frame,
+)
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.codes import ORDER_REPLACED
@@ -137,7 +150,7 @@ async def test_one_entry_beyond_the_limit_of_waiting_bytes_is_kept(tmp_path, mon
         assert (len((await fills(service)).answers), service.history._process) == (2, process)
 
 
-async def test_a_process_that_is_too_far_behind_gets_the_newest_entries_again(tmp_path, monkeypatch):
+async def test_a_process_that_is_too_far_behind_misses_nothing(tmp_path, monkeypatch):
     async with market(tmp_path) as service:
         await fills(service)
         await until(lambda: not service.history._waiting)
@@ -147,15 +160,15 @@ async def test_a_process_that_is_too_far_behind_gets_the_newest_entries_again(tm
             for number in range(3):
                 await trade(service, number, 1)
                 service.history._tell()
-        assert (await fills(service)).complete_from == service.state.index
+        assert (await fills(service)).complete_from == 0
+        assert len((await fills(service)).answers) == 6
 
 
 @pytest.mark.parametrize("harm", ["deleted", "overwritten", "half"])
-async def test_without_its_file_the_history_says_from_where_on_it_is_complete(tmp_path, harm):
+async def test_without_its_file_the_history_is_made_again_from_the_log(tmp_path, harm):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         await fills(service)
-        index = service.state.index
     (path,) = tmp_path.rglob(HISTORY_NAME)
     if harm == "deleted":
         path.unlink()
@@ -168,11 +181,9 @@ async def test_without_its_file_the_history_says_from_where_on_it_is_complete(tm
         assert len((await fills(service)).answers) == 10
         path.unlink()
         await trade(service, 6, 1)
-        async with asyncio.timeout(10):
-            while (page := await fills(service)).complete_from == 0:  # noqa: ASYNC110 (nothing tells it)
-                await asyncio.sleep(0.1)
-        assert page.complete_from > index
-        assert len(page.answers) == 12  # The state still has these trades.
+        await until(path.exists)
+        page = await fills(service)
+        assert (page.complete_from, len(page.answers)) == (0, 12)
         await trade(service, 7, 1)
         assert len((await fills(service)).answers) == len(page.answers) + 2
 
@@ -185,7 +196,7 @@ async def test_a_process_that_starts_again_sees_what_its_file_lacks(tmp_path):
         path.unlink()
         os.kill(service.history._process.pid, signal.SIGKILL)
         page = await fills(service)
-        assert (page.complete_from, len(page.answers)) == (service.state.index + 1, 10)
+        assert (page.complete_from, len(page.answers)) == (0, 10)
 
 
 async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp_path):
@@ -338,7 +349,7 @@ async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_
 
 
 async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     keeper.start(lambda _missing: None)
     await asyncio.sleep(0)
     await keeper.stop()
@@ -365,7 +376,7 @@ async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while
 
 @pytest.mark.parametrize("end", ["deadline", "cancel"])
 async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, monkeypatch, end):
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None)
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     said = []
     monkeypatch.setattr(keeper, "_write", said.append)
     asking = asyncio.create_task(keeper.ask(FILLS, Page, timeout_s=0 if end == "deadline" else 60))
@@ -381,7 +392,7 @@ async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
     """So every node has the same items, however it has packed the entries."""
     node = MemoryNode(is_upgraded=False)
     keeper = node.history = HistoryKeeper(
-        Settings(str(tmp_path), False, 1 << 30, 0, 0), lambda: node.state, lambda: None
+        Settings(str(tmp_path), False, 1 << 30, 0, 0), lambda: node.state, lambda: None, Jobs()
     )
     node.execute(command_from_fields("add_instrument", ACME), command_from_fields("new", sell("s1")))
     for command in (
@@ -394,3 +405,61 @@ async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
     told = [decode_from_node(body) for _, message in keeper._waiting for body in Frames().feed(message)]
     (kept,) = of_kind([item for one in told for item in one.items()], ORDER_REPLACED)
     assert decode_order_event(kept).order.price == 10200
+
+
+async def test_the_log_gives_the_same_pages_as_the_history(tmp_path):
+    async with market(tmp_path) as service:
+        await trade(service, 1, 5)
+        end = service.state.index - 1
+        kept = await service.history.ask(FindItems(0, end, 0), Items, timeout_s=60)
+    with StoredNode.open(service.config.node_folder("n1")) as node:
+        pages = HistoryPages(node)
+        for size in (1, 2, 1000):
+            found, after = [], 0
+            while after < end:
+                missing = Missing(after, end, sum(log_index_of(item) > after for item in found))
+                page = pages.page(missing, size)
+                assert page == pages.page(missing, size)
+                found, after = found + decompress(page.items, page.item_count), page.through
+            assert found == decompress(kept.items, kept.item_count) != []
+
+
+async def test_a_compacted_log_fills_what_follows_its_snapshot_after_a_failed_attempt(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.log_replay._RETRY_S", 0.5)
+    await life(tmp_path, 1)
+    async with market(tmp_path) as service:
+        await trade(service, 16, 3)
+        await fills(service)
+        with monkeypatch.context() as patch:
+            patch.setattr("sys.executable", "/bin/false")
+            next(tmp_path.rglob(HISTORY_NAME)).unlink()
+            await until(service.jobs.failing)
+            assert service.jobs.failing()[0].endswith("from its own log: its process failed with exit code 1")
+        async with asyncio.timeout(60):
+            while (page := await fills(service)).complete_from > service.state.index:  # noqa: ASYNC110 (nothing tells it)
+                await asyncio.sleep(0.05)
+        assert (page.complete_from, len(page.answers)) == (service._folder.snapshots.latest().index + 1, 36)
+        assert service.jobs.failing() == []
+
+
+async def test_a_process_that_crashes_names_the_cause(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
+    (tmp_path / "lock").mkdir()
+    jobs = Jobs()
+    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, jobs)
+    keeper.start(lambda _missing: None)
+    await until(lambda: keeper.fault)
+    await keeper.stop()
+    assert "Is a directory" in keeper.fault
+    assert "Is a directory" in jobs.failing()[0]
+
+
+async def test_a_snapshot_that_fails_is_listed_with_its_cause_until_one_is_written(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.node.snapshots.RETRY_S", 0.0)
+    async with market(tmp_path, **COMPACTING) as service:
+        with monkeypatch.context() as patch:
+            patch.setattr("raftbook.cluster.replication.storage.snapshot_store.body_digest", lambda _: bytes(1 << 60))
+            await trade(service, 1, 10)
+            await until(service.jobs.failing)
+            assert "ran out of memory" in service.jobs.failing()[0]
+        await until(lambda: not service.jobs.failing())

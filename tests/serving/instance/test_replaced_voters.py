@@ -195,7 +195,7 @@ async def test_a_damaged_handover_in_the_folder_of_an_instance_is_reported(venue
 
 
 def restarted(node):
-    return HandoverKeeper(node.signer, node._folder, node._transport, node.state, node._writer.call)
+    return HandoverKeeper(node.signer, node._folder, node._transport, node.state, node._writer.call, node.jobs)
 
 
 async def test_a_node_has_its_handovers_after_a_restart_and_starts_with_a_damaged_file(venue):

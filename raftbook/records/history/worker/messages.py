@@ -187,7 +187,20 @@ class Filled(Struct, frozen=True, array_like=True, tag=8):
     ratio: float
 
 
-FromHistory = Filled | Answered | Kept | Synced | Found | Missing | Notice | Trouble
+class JobResult(Struct, frozen=True, array_like=True, tag=9):
+    """Why the job with this name in basics/jobs.py has failed; empty if it has succeeded."""
+
+    name: str
+    cause: str
+
+
+class Crashed(Struct, frozen=True, array_like=True, tag=10):
+    """The last message of a process that cannot go on."""
+
+    cause: str
+
+
+FromHistory = JobResult | Crashed | Filled | Answered | Kept | Synced | Found | Missing | Notice | Trouble
 
 # --- Frames -----------------------------------------------------------------------------------------------------------
 
@@ -198,7 +211,7 @@ decode_symbols: Final = msgspec.msgpack.Decoder(list[str]).decode
 decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
-def frame(message: FromNode | FromHistory | list[str] | TermGroups) -> bytes:
+def frame(message: FromNode | FromHistory | list[str] | TermGroups | Items | str) -> bytes:
     body = encode(message)
     return len(body).to_bytes(_LENGTH_BYTES, "big") + body
 

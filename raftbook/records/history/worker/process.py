@@ -9,28 +9,32 @@ on the index. It ends when the node does.
 | the file is damaged or deleted | it begins a new one |
 | it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
 | an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
-| a part of the log is missing | it asks other nodes, and keeps what follows on disk if there is room |
-| no other node has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
+| a part of the log is missing | it asks peers, then the own log, and keeps what follows on disk if there is room |
+| none of these has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
 """
 
 from __future__ import annotations
 
 import fcntl
 import os
-import select
+import selectors
 import signal
 import socket
 import sqlite3
 import sys
 import time
 from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
+from raftbook.basics.child_processes import yield_to_parent
 from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.basics.jobs import Job
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
@@ -47,11 +51,13 @@ from raftbook.records.history.worker.messages import (
     Answered,
     Ask,
     Confirmed,
+    Crashed,
     Filled,
     Forget,
     Found,
     Frames,
     FromHistory,
+    JobResult,
     Kept,
     Missing,
     Notice,
@@ -67,6 +73,7 @@ from raftbook.records.history.worker.messages import (
     frame,
 )
 from raftbook.records.history.worker.spool import Spool
+from raftbook.security.logs import cause_of, traceback_of
 
 _COPY_NAME: Final = "copy.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
@@ -87,8 +94,6 @@ _TIDY_AGAIN_S: Final = 60.0
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
 _MARKS_TOLD: Final = 8
-_NICENESS: Final = 10
-"""Where processors are scarce, the node has them first."""
 
 
 class _Asked(NamedTuple):
@@ -105,6 +110,9 @@ class _Search(NamedTuple):
 class HistoryProcess:
     def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int, terms: TermsCache) -> None:
         self._connection = connection
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(connection, selectors.EVENT_READ)
+        self._failing: set[Job] = set()
         self._terms = terms
         self._filled = Filled(0.0)
         self._settings = settings
@@ -147,19 +155,35 @@ class HistoryProcess:
                 raise
             except OSError as error:
                 self._tell_trouble(f"{error.strerror}: {self._path}")
-            except DamagedFileError:
-                self._remove()
+            except DamagedFileError as error:
+                self._remove(f"is damaged ({error}); check the disk")
             else:
                 self._tell_trouble("")
         self._close()
         self._later.close()
+        self._selector.close()
 
     def _send(self, message: FromHistory) -> None:
         self._connection.sendall(frame(message))
 
+    def _tell_job(self, job: Job, cause: str = "") -> None:
+        """Without a `cause`, the job has succeeded."""
+        if cause or job in self._failing:
+            self._failing = self._failing | {job} if cause else self._failing - {job}
+            self._send(JobResult(job.name, cause))
+
+    def _attempt(self, job: Job, step: Callable[[Store], bool], store: Store) -> bool:
+        """Takes a step of a job that pauses after a failure, while the rest of the history works."""
+        try:
+            return step(store)
+        except (sqlite3.OperationalError, OSError) as error:
+            self._tell_job(job, f"{error}: {self._path}")
+            raise
+
     def _tell_trouble(self, reason: str) -> None:
         if reason and self._mending is not None:
             self._stop_mending(_MEND_AGAIN_S)  # The copy may be what has filled the disk.
+            self._tell_job(Job.HISTORY_COPY, reason)
         if reason != self._trouble:
             self._trouble = reason
             self._send(Trouble(reason))
@@ -171,7 +195,7 @@ class HistoryProcess:
             # The node keeps what it says meanwhile.
             time.sleep(_WAIT_S)
             return True
-        if not select.select([self._connection], [], [], 0.0 if self._is_busy else _WAIT_S)[0]:
+        if not self._selector.select(0.0 if self._is_busy else _WAIT_S):
             return True
         data = self._connection.recv(_RECEIVED_BYTES)
         self._received.extend(self._frames.feed(data))
@@ -211,13 +235,20 @@ class HistoryProcess:
                 self._begin_search(store, self._asked[0])
                 self._asked.popleft()
             self._search()
-            return is_trimming or self._tidy(store) | self._mend(store) or bool(self._searches or self._asked)
+            if not is_trimming:
+                is_tidying = self._attempt(Job.HISTORY_INDEX, self._tidy, store)
+                return (
+                    self._attempt(Job.HISTORY_COPY, self._mend, store)
+                    or is_tidying
+                    or bool(self._searches or self._asked)
+                )
         return True
 
     def _trim(self, store: Store) -> bool:
         """Work towards the limits for a while. Returns whether there is more to do."""
         if self._mending is not None and not self._limits.has_room():
             self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
+            self._tell_job(Job.HISTORY_COPY, "the disk has no room for the copy; free some space")
         until = time.monotonic() + _TURN_S
         while self._limits.enforce(store):
             if time.monotonic() > until:
@@ -235,6 +266,8 @@ class HistoryProcess:
         if not store.is_packed:
             store.pack()
         elif store.is_converted or self._searches or self._mending is not None:
+            if store.is_converted:
+                self._tell_job(Job.HISTORY_INDEX)
             self._tidies_at = now
             return False
         elif self._limits.allows(needs := self._limits.conversion_needs(store)):
@@ -246,7 +279,10 @@ class HistoryProcess:
             self._tell_of_conversion(
                 "the conversion of the history waits for room; nothing is lost", **needs._asdict(), fix=fix
             )
+            wanted = f"`max_bytes = {needs.max_bytes}` under [history], and {needs.free_bytes:,} free bytes on the disk"
+            self._tell_job(Job.HISTORY_INDEX, f"the file of an earlier release needs {wanted}")
             return False
+        self._tell_job(Job.HISTORY_INDEX)
         self._tidies_at = now
         return True
 
@@ -262,7 +298,7 @@ class HistoryProcess:
         if self._store is not None and now - self._looked_at > _WAIT_S:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
-                self._remove()
+                self._remove("was deleted or replaced by another program")
             else:
                 self._tell_size(self._store)
         if self._store is not None:
@@ -310,8 +346,9 @@ class HistoryProcess:
             self._store.close()
         self._store = self._missing = self._doubt = None
 
-    def _remove(self) -> None:
-        """Begin anew: other nodes have what was in it."""
+    def _remove(self, why: str) -> None:
+        """Begin anew: other nodes or the log have what was in it."""
+        self._tell_job(Job.HISTORY_FILE, f"{self._path} {why}")
         self._close()
         _delete(self._path)
 
@@ -460,6 +497,8 @@ class HistoryProcess:
             self._mends_at = time.monotonic() + _ASK_AGAIN_S
             if self._limits.needs_copy(store):
                 self._begin_mending(store, Span(0, 0))
+            elif not gaps:
+                self._tell_job(Job.HISTORY_COPY)
             if gaps and self._mending is None:
                 self._gaps_asked += 1
                 self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False))
@@ -481,6 +520,7 @@ class HistoryProcess:
             self._mends_at = time.monotonic() + _MEND_AGAIN_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
             self._send(Notice(event, {"size_bytes": size_bytes, "fix": "free some space on the disk"}))
+            self._tell_job(Job.HISTORY_COPY, f"the disk has no room for {size_bytes:,} more bytes; free some space")
 
     def _stop_mending(self, pause_s: float) -> None:
         if self._mending is not None:
@@ -507,6 +547,7 @@ class HistoryProcess:
             os.close(folder)
         self._file_id = self._path.stat().st_ino
         self._store = self._open(self._path)
+        self._tell_job(Job.HISTORY_COPY)
         if mending.gap.after < mending.gap.up_to:
             self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
         else:
@@ -575,7 +616,7 @@ def end_if_orphaned(node_process_id: int) -> None:
 
 def main() -> None:
     """The node gives the number of a socket, the settings, and the id of its process."""
-    os.nice(_NICENESS)
+    yield_to_parent()
     serve(int(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=Settings), int(sys.argv[3]))
 
 
@@ -583,19 +624,31 @@ def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
     # A signal to all processes of a node is the node's to obey.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
+    with socket.socket(fileno=descriptor) as connection:
+        try:
+            _lock_and_run(connection, settings, node_process_id)
+        except ConnectionError:
+            end_if_orphaned(node_process_id)
+        except Exception as error:  # noqa: BLE001 (the node reports it, whatever it is)
+            os.write(2, traceback_of(error).encode(errors="backslashreplace"))
+            with suppress(OSError):
+                connection.sendall(frame(Crashed(cause_of(error))))
+                connection.shutdown(socket.SHUT_WR)
+                while connection.recv(_RECEIVED_BYTES):  # Unread bytes would reset the connection, and lose the cause.
+                    pass
+
+
+def _lock_and_run(connection: socket.socket, settings: Settings, node_process_id: int) -> None:
     folder = Path(settings.folder)
     end_if_orphaned(node_process_id)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with socket.socket(fileno=descriptor) as connection, (folder / "lock").open("w") as lock:
+    with (folder / "lock").open("w") as lock:
         # The process of a node that was killed may still be at work.
         fcntl.flock(lock, fcntl.LOCK_EX)
         end_if_orphaned(node_process_id)
-        try:
-            with socket.socket(fileno=socket.recv_fds(connection, 1, 1)[1][0]) as for_terms:
-                terms = TermsCache(partial(_ask_for_terms, for_terms))
-                HistoryProcess(connection, settings, node_process_id, terms).run()
-        except ConnectionError:
-            end_if_orphaned(node_process_id)
+        with socket.socket(fileno=socket.recv_fds(connection, 1, 1)[1][0]) as for_terms:
+            terms = TermsCache(partial(_ask_for_terms, for_terms))
+            HistoryProcess(connection, settings, node_process_id, terms).run()
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ from typing import Final
 
 from structlog import get_logger
 
+from raftbook.basics.jobs import Job
 from raftbook.basics.listening import Acceptor
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.security.client_addresses import source_of
@@ -88,6 +89,9 @@ class FixDoor:
             except (RaftbookError, OSError) as error:
                 self._listens_from = now + _LISTEN_AGAIN_S
                 _log.error("not listening for FIX clients", error=str(error), pause_s=_LISTEN_AGAIN_S)
+                self._server.jobs.failed(Job.FIX_LISTENING, str(error))
+            else:
+                self._server.jobs.succeeded(Job.FIX_LISTENING)
 
     def _stop_listening(self) -> None:
         acceptor, self._acceptor = self._acceptor, None

@@ -29,7 +29,7 @@ from raftbook.serving.doors.v1.http.endpoint import EndpointRoute, routes_of
 from raftbook.serving.doors.v1.http.fix_sessions import FixSessionHandlers
 from raftbook.serving.doors.v1.http.history import HistoryHandlers
 from raftbook.serving.doors.v1.http.market import MarketHandlers
-from raftbook.serving.doors.v1.http.metrics import MetricsHandlers, feed_metrics, stream_connections
+from raftbook.serving.doors.v1.http.metrics import MetricsHandlers, certificate_expiry, feed_metrics, stream_connections
 from raftbook.serving.doors.v1.http.node_headers import with_node_headers
 from raftbook.serving.doors.v1.http.openapi import OpenApiHandlers
 from raftbook.serving.doors.v1.http.order_reads import OrderReadHandlers
@@ -55,14 +55,16 @@ Metrics = Callable[[], Iterable[Metric]]
 def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     """`sources` have further metrics of the process."""
     stream = Stream(desk)
+    needs = NeedHandlers(desk, service)
     metrics = MetricsHandlers(
         service.collect_metrics,
         *sources,
         lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
+        lambda: [certificate_expiry(service.tls)],
+        needs=needs.own_needs,
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
     readers = [kind(desk) for kind in (*kinds, AdjustmentHandlers)]
-    needs = NeedHandlers(desk, service)
     relay = Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers)))
     relay.offer(CONDITION_PATH, needs.tell_condition)
     endpoints = [

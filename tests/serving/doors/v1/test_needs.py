@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 
 import pytest
 from msgspec.structs import replace
 
 from cli.common.diagnosis import needs_at
+from raftbook.basics.jobs import Job, Jobs
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.process.running import reload_tls
 from raftbook.vocabulary.types import DAY_NS
 from tests.serving.doors.v1.conftest import open_market
 from tests.support.certificates import files_of, make_certificates
@@ -133,3 +136,41 @@ async def test_the_command_line_does_not_take_a_node_without_the_list_for_well()
         await client.submit({"op": "set_status", "symbol": "ACME", "status": "halted"})
         found = await needs_at(client, await client.cluster(), {})
     assert [need["reason"] for need in found] == ["unchecked", "halted"]
+
+
+async def test_a_job_that_fails_at_another_node_is_listed_with_its_cause_until_it_succeeds(service, http, tmp_path):
+    files, jobs = files_of(make_certificates(tmp_path, ["n2"]), "n2"), service.cluster_nodes["n2"].jobs
+    tls = NodeTls.load(files, "n2", hosts=[], now=datetime.now(UTC))
+    moved = files.key_file.rename(tmp_path / "moved")
+    reload_tls(tls, jobs)
+    assert await needs(http) == [("job_fails", "n2")]
+    assert re.search(r"n2 could not reload its certificate: .*n2\.key", (await http.get("/v1/needs")).text)
+    moved.rename(files.key_file)
+    reload_tls(tls, jobs)
+    assert await needs(http) == []
+
+
+def test_a_job_that_may_stumble_is_listed_only_while_it_keeps_failing():
+    now = 0
+    jobs, listed = Jobs(lambda: now), []
+    for pause_s in (0, 61, 59):
+        now += pause_s
+        jobs.failed(Job.ACCEPTING, "why")
+        listed.append(jobs.failing())
+    now += 61
+    assert [*listed, jobs.failing()] == [[], [], ["could not accept connections: why"], []]
+
+
+async def test_the_metrics_count_the_same_list_and_ask_no_peer(service, http, tmp_path):
+    files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
+    tls = service.tls = NodeTls.load(files, "n1", hosts=[], now=datetime.now(UTC))
+    await http.post("/v1/commands", json=[{"op": "set_status", "symbol": "ACME", "status": "halted"}])
+    service.pass_time(int(tls.expires_at.timestamp()) * 10**9 - DAY_NS - service.log_time_now)
+    service.jobs.failed(Job.SNAPSHOT, "why")
+    service.disconnect("n3")
+    listed = {reason for reason, _ in await needs(http)}
+    service.cluster_nodes["n2"].on_message = lambda _peer, _message: None
+    text = (await http.get("/metrics")).text
+    counted = set(re.findall(r'raftbook_needs{reason="(\w+)"} 1', text))
+    assert counted == listed == {"unreachable", "certificate_expires", "job_fails", "halted"}
+    assert float(re.findall(r'{certificate="own"} (.*)', text)[0]) == tls.expires_at.timestamp()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from starlette.requests import Request
@@ -256,17 +256,22 @@ def _ticker(instrument: Instrument, ticker: Ticker, days: Sequence[Candle | None
     return json
 
 
+async def needs_of_markets(desk: NodeDesk, pause: Callable[[], Awaitable[object]]) -> list[dict[str, str]]:
+    """The needs of all instruments at this log index. It awaits `pause` after each slice of them."""
+    state, now, needs = desk.reads.state, desk.reads.log_time_now, list[dict[str, str]]()
+    listed = [(listing_of(state, symbol, now), schedule_of(state, symbol)) for symbol in current_symbols(state)]
+    for count, (write, schedule) in enumerate(listed, 1):
+        needs += needs_of(write(), now, has_other_offsets=schedule is not None and has_other_offsets(schedule, now))
+        if count % _SLICE_LISTINGS == 0:
+            await pause()
+    return once_for_a_question(needs)
+
+
 def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Reading:
     """The list of the needs in `first`, followed by those of all instruments."""
 
     async def read() -> HttpAnswer:
-        state, now, needs = desk.reads.state, desk.reads.log_time_now, [*first]
-        listed = [(listing_of(state, symbol, now), schedule_of(state, symbol)) for symbol in current_symbols(state)]
-        log_index = state.index
-        for count, (write, schedule) in enumerate(listed, 1):
-            needs += needs_of(write(), now, has_other_offsets=schedule is not None and has_other_offsets(schedule, now))
-            if count % _SLICE_LISTINGS == 0:
-                await desk.slices.turn()
-        return HttpAnswer(Items(once_for_a_question(needs), lambda need: need), log_index)
+        log_index = desk.reads.state.index
+        return HttpAnswer(Items(first + await needs_of_markets(desk, desk.slices.turn), lambda need: need), log_index)
 
     return Reading(len(live_symbols(desk.reads.state)), read)

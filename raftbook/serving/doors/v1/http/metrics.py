@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import Final
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from math import inf
+from typing import Final, get_args
 
 from prometheus_client import ProcessCollector, exposition
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -11,6 +13,8 @@ from prometheus_client.registry import Collector
 from starlette.requests import Request
 from starlette.responses import Response
 
+from raftbook.queries.attention import ClusterReason, MarketReason
+from raftbook.security.tls import NodeTls
 from raftbook.serving.desk.feeds.delivery import FeedFigures
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.endpoint import Endpoint
@@ -22,16 +26,20 @@ OF_ALL_ACCOUNTS: Final = ("raftbook_deposited",)
 
 
 class MetricsHandlers:
-    """Reports the metrics of all `sources` and of the process."""
+    """Reports the metrics of all `sources` and of the process, and counts its `needs`."""
 
-    def __init__(self, *sources: Callable[[], Iterable[Metric]]) -> None:
+    def __init__(
+        self, *sources: Callable[[], Iterable[Metric]], needs: Callable[[], Awaitable[list[dict[str, str]]]]
+    ) -> None:
+        self._needs = needs
         self._sources = (*sources, ProcessCollector(registry=None).collect)
 
     @Endpoint("GET", "/metrics", (str,), "Cluster", media_types=(TEXT,))
     async def metrics(self, request: Request, _: Query) -> Response:
         """Figures for Prometheus, in its text format. `raftbook_deposited` needs a key for all accounts."""
+        needs = _need_counts(await self._needs())
         hidden = () if caller_of(request.scope).sees_all else OF_ALL_ACCOUNTS
-        shown = _Metrics(metric for source in self._sources for metric in source() if metric.name not in hidden)
+        shown = _Metrics([*(one for source in self._sources for one in source() if one.name not in hidden), needs])
         return Response(exposition.generate_latest(shown), media_type=f"{TEXT}; version=0.0.4; charset=utf-8")
 
 
@@ -41,6 +49,25 @@ class _Metrics(Collector):
 
     def collect(self) -> Iterable[Metric]:
         return self._metrics
+
+
+def _need_counts(needs: list[dict[str, str]]) -> Metric:
+    words = "Entries of `/v1/needs` by `reason`: those of the cluster, of the markets and of this node."
+    metric, counts = (
+        GaugeMetricFamily("raftbook_needs", words, labels=("reason",)),
+        Counter(one["reason"] for one in needs),
+    )
+    for reason in (*get_args(ClusterReason), *get_args(MarketReason)):
+        metric.add_metric((reason,), counts[reason])
+    return metric
+
+
+def certificate_expiry(tls: NodeTls | None) -> Metric:
+    words = "When the `own` certificate in use and that of the `ca` expire, in Unix time. Infinite without TLS."
+    metric = GaugeMetricFamily("raftbook_certificate_expiry_timestamp_seconds", words, labels=("certificate",))
+    metric.add_metric(("own",), inf if tls is None else tls.expires_at.timestamp())
+    metric.add_metric(("ca",), inf if tls is None else tls.ca_expires_at.timestamp())
+    return metric
 
 
 def stream_connections(count: int) -> Metric:

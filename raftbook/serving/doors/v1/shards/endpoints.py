@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, cast
@@ -103,6 +103,12 @@ class ForwardingHandlers:
 
 
 class ShardHandlers(ForwardingHandlers):
+    def __init__(
+        self, shards: Shards, limits: LimitsConfig, own_needs: Callable[[], Awaitable[list[dict[str, str]]]]
+    ) -> None:
+        super().__init__(shards, limits)
+        self._own_needs = own_needs
+
     def routes(self) -> list[EndpointRoute]:
         routes = []
         query: tuple[Parameter, ...]
@@ -260,7 +266,7 @@ class ShardHandlers(ForwardingHandlers):
                 return [need("unchecked", str(error))]
 
         found = await asyncio.gather(*map(of_shard, self._map.names))
-        return HttpAnswer(self._own(dict(zip(self._map.names, found, strict=True))), None)
+        return HttpAnswer([*await self._own_needs(), *self._own(dict(zip(self._map.names, found, strict=True)))], None)
 
     async def _page(self, request: Request, query: Query) -> HttpAnswer:
         """A cursor is a name, so it means the same in every shard."""

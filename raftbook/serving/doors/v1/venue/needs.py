@@ -15,6 +15,7 @@ from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import BusyError, NoQuorumError, NotReadyError
 from raftbook.queries.attention import Condition, cluster_needs, need, node_needs
 from raftbook.queries.caps import cap_needs
+from raftbook.queries.listings import live_symbols
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.questions import FindExtent, FindRoom, Room
 from raftbook.records.history.search.room import filling_of
@@ -25,7 +26,7 @@ from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.answers import OperatorNeed
 from raftbook.serving.doors.v1.http.cluster import cluster_document
 from raftbook.serving.doors.v1.http.endpoint import Handlers, Reading, read_endpoint
-from raftbook.serving.doors.v1.http.market import with_needs_of_markets
+from raftbook.serving.doors.v1.http.market import needs_of_markets, with_needs_of_markets
 from raftbook.serving.doors.v1.reading.query import Query, settle_read
 from raftbook.serving.server.formats.media_types import JSON
 
@@ -34,12 +35,18 @@ CONDITION_PATH: Final = "/condition"
 
 _LATER_S: Final = 1.0
 """How much longer than the request's `wait_s` a node waits for a peer."""
+_SCRAPE_WAIT_S: Final = 0.5
+"""How long a scrape waits for an answer of the history."""
+_MARKETS_PER_S: Final = 100
+"""Scrapes look at so many instruments a second on average. In between, they repeat what was found."""
 
 
 class NeedHandlers(Handlers):
     def __init__(self, desk: NodeDesk, service: Node) -> None:
         super().__init__(desk)
         self._service = service
+        self._of_markets: list[dict[str, str]] = []
+        self._markets_due_at = float("-inf")
 
     @read_endpoint("/v1/needs", list[OperatorNeed], tag="Cluster")
     async def list_all_needs(self, request: Request, query: Query) -> Reading:
@@ -55,6 +62,20 @@ class NeedHandlers(Handlers):
         caller.check_current()  # The key may have been revoked meanwhile.
         found.append([*cap_needs(self._reads.state, self._reads.log_time_now)])
         return with_needs_of_markets(self._desk, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
+
+    async def own_needs(self) -> list[dict[str, str]]:
+        """The list for the metrics. It asks no peer, since each node is scraped for its own condition."""
+        reads, now = self._reads, self._service.clock()
+        if now >= self._markets_due_at:
+            self._markets_due_at = now + len(live_symbols(reads.state)) // _MARKETS_PER_S
+            self._of_markets = await needs_of_markets(self._desk, lambda: asyncio.sleep(0))
+        condition, cluster = await self._condition(_SCRAPE_WAIT_S), cluster_document(self._service, sees_all=False)
+        return [
+            *cluster_needs(cluster, {}),
+            *node_needs(condition, cluster, reads.log_time_now),
+            *cap_needs(reads.state, reads.log_time_now),
+            *self._of_markets,
+        ]
 
     async def tell_condition(self, _: Request, query: Query) -> Response:
         return Response(msgspec.json.encode((await self._condition(query["wait_s"]))._asdict()), media_type=JSON)
@@ -102,6 +123,7 @@ class NeedHandlers(Handlers):
             history_fault=status.history_fault,
             history_gaps=gaps,
             history_filling=filling,
+            failing_jobs=service.jobs.failing(),
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:

@@ -1,0 +1,70 @@
+"""The background jobs of a process, and which of them are failing. GET /v1/needs lists these as `job_fails`.
+
+A job that survives its own failure must report it here. Nobody waits for its result, so nobody else would notice.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from enum import Enum
+from math import inf
+from typing import NamedTuple
+
+
+class Job(Enum):
+    """A job is listed when it has failed more than `tolerated` times in a row, and until it succeeds.
+
+    Some jobs may never run again. Their failures are forgotten `kept_s` after the last one.
+    """
+
+    SNAPSHOT = "write a snapshot", 0, inf
+    INSTALLATION = "install the leader's snapshot", 1, 600.0
+    COMPARISON = "confirm its state", 0, inf
+    ADDRESSES = "enter its addresses into the log", 2, 30.0
+    SIGNING_KEY = "enter its signing key into the log", 2, 30.0
+    HANDOVER = "complete the handover to a new list of voters", 0, 3600.0
+    HISTORY_PROCESS = "keep its history running", 1, 600.0
+    HISTORY_FILE = "keep the file of its history", 1, 3600.0
+    HISTORY_INDEX = "index or convert its history", 0, inf
+    HISTORY_COPY = "copy its history, to fill a gap or to make it smaller", 0, inf
+    HISTORY_REPLAY = "fill a gap of its history from its own log", 0, 600.0
+    ACCEPTING = "accept connections", 1, 60.0
+    FIX_LISTENING = "listen for FIX clients", 0, inf
+    CANCEL_ON_DISCONNECT = "cancel the orders of a client that has disconnected", 0, 600.0
+    CERTIFICATE_RELOAD = "reload its certificate", 0, inf
+    SHARDS_RELOAD = "reload its shards", 0, inf
+
+    def __init__(self, task: str, tolerated: int, kept_s: float) -> None:
+        self.task = task
+        self.tolerated = tolerated
+        self.kept_s = kept_s
+
+
+class _Failure(NamedTuple):
+    cause: str
+    times: int
+    kept_until: float
+
+
+class Jobs:
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._failures: dict[Job, _Failure] = {}
+
+    def failed(self, job: Job, cause: str) -> None:
+        """Every key may read the `cause`, so it must name no account."""
+        now, last = self._clock(), self._failures.get(job)
+        earlier = last.times if last is not None and now < last.kept_until else 0
+        self._failures[job] = _Failure(cause, earlier + 1, now + job.kept_s)
+
+    def succeeded(self, job: Job) -> None:
+        self._failures.pop(job, None)
+
+    def failing(self) -> list[str]:
+        """A sentence without its subject for each job that is listed."""
+        return [
+            f"could not {job.task}: {failure.cause}"
+            for job, failure in self._failures.items()
+            if failure.times > job.tolerated and self._clock() < failure.kept_until
+        ]

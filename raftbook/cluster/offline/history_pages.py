@@ -1,0 +1,93 @@
+"""The process that makes a missing part of a node's history again, by executing the node's own log.
+
+Its standard input is a socket. It answers each `Missing` there with `Items`, or with the cause of its failure.
+"""
+
+from __future__ import annotations
+
+import signal
+import socket
+import sys
+from bisect import bisect_right
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from raftbook.basics.child_processes import yield_to_parent
+from raftbook.basics.garbage_collector import tune_garbage_collector
+from raftbook.cluster.offline.stored_node import StoredNode
+from raftbook.records.history.items import CHANGES_LEVEL, log_index_of
+from raftbook.records.history.questions import Items
+from raftbook.records.history.search.copies import PAGE_ITEMS
+from raftbook.records.history.selection import items_of
+from raftbook.records.history.store import compress
+from raftbook.records.history.worker.messages import Frames, Missing, frame
+from raftbook.security.logs import cause_of
+from raftbook.state_machine import StateMachine
+
+_READ_BYTES: Final = 4096
+
+
+class HistoryPages:
+    """Gives the pages that a peer's history would give. A page after the last one continues the same replay."""
+
+    def __init__(self, node: StoredNode) -> None:
+        self._node = node
+        self._state: StateMachine | None = None
+        self._after = 0
+        self._items: list[bytes] = []
+        """All items after the log index `_after`, up to that of the state."""
+
+    def page(self, missing: Missing, max_items: int = PAGE_ITEMS) -> Items:
+        """All that is `missing` must be committed. Raises as `StoredNode.replay` does."""
+        after, up_to, items = missing.after, missing.up_to, self._items
+        begin = min((low for low, high in self._node.rebuildable_indexes() if high >= up_to), default=0)
+        if begin > after:
+            return Items(begin + 1, min(begin, up_to), 0, compress([]))
+        if self._state is None or after < self._after:
+            self._state = self._node.replay(up_to, after=after).state
+            items.clear()
+        self._after, end = after, missing.offset + max_items
+        del items[: bisect_right(items, after, key=log_index_of)]
+        while self._state.index < up_to and len(items) <= end:
+            items += self._execute_next(self._state)
+        wanted = bisect_right(items, up_to, key=log_index_of)
+        found = items[missing.offset : min(end, wanted)]
+        return Items(0, log_index_of(items[end]) - 1 if wanted > end else up_to, len(found), compress(found))
+
+    def _execute_next(self, state: StateMachine) -> list[bytes]:
+        (entry,) = self._node.entries(state.index + 1, state.index + 1)
+        if (payload := entry.payload) is None:
+            state.advance(entry.log_index, entry.voters, entry.cluster_id)
+            return []
+        done = state.apply(entry.log_index, payload)
+        if entry.log_index <= self._after:
+            return []
+        has_changes = state.exchange.feature_level >= CHANGES_LEVEL
+        return items_of(
+            bytes(done.events), done.event_count, bytes(done.filled), done.filled_count, has_changes=has_changes
+        )
+
+
+def main() -> None:
+    """The argument is the node's folder."""
+    yield_to_parent()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # The node obeys these, and ends this process.
+        signal.signal(number, signal.SIG_IGN)
+    tune_garbage_collector()
+    frames, pages = Frames(), None
+    with socket.socket(fileno=0) as connection, suppress(ConnectionError):
+        while data := connection.recv(_READ_BYTES):
+            for body in frames.feed(data):
+                try:
+                    pages = pages or HistoryPages(StoredNode.open(Path(sys.argv[1])))
+                    answer = frame(pages.page(msgspec.msgpack.decode(body, type=Missing)))
+                except Exception as error:  # noqa: BLE001 (the node reports it, whatever it is)
+                    answer = frame(cause_of(error))
+                connection.sendall(answer)
+
+
+if __name__ == "__main__":
+    main()
