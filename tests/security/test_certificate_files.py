@@ -152,6 +152,13 @@ def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path):
         CertificateFolder(tmp_path / "file" / "certs").keep("n4", authority, authority.certificate)
 
 
+@pytest.mark.parametrize(("name", "is_reloaded"), [("n1", True), ("ca", False)])
+def test_a_renewal_advises_a_signal_only_if_that_loads_the_file(tmp_path: Path, name: str, is_reloaded: bool):
+    make_certificates(tmp_path, ["n1"])
+    said = CliRunner().invoke(app, ["certs", "renew", name, "--folder", str(tmp_path), "-o", "table"]).stdout
+    assert ("SIGHUP" in said, "restart" in said) == (is_reloaded, True)
+
+
 def test_renewals_keep_the_keys(tmp_path: Path):
     folder = str(tmp_path)
     make_certificates(tmp_path, ["n1"], clients=["alice"])

@@ -208,6 +208,8 @@ async def test_a_file_that_is_unfit_changes_nothing(tmp_path: Path, text, words)
         with capture_logs() as logged:
             reload(gateway, str(path), None)
         shards = (await http.get("/v1/cluster")).json()["shards"]
+        assert words in (await http.get("/v1/needs")).json()[0]["detail"]
+        assert 'raftbook_needs{reason="job_fails"} 1.0' in (await http.get("/metrics")).text
     assert [(told["shard"], told["symbols"]) for told in shards] == [("north", ["ACME"]), ("south", ["BETA"])]
     [line] = logged
     assert line["event"] == "shards not reloaded"
