@@ -69,8 +69,10 @@ def how_it_ended(code: int) -> str:
     kills = _kills_for_memory() if -code == signal.SIGKILL else 0
     if kills == 0:
         return f"was killed by signal {-code}"
-    count = "" if kills is None else f" (the kernel counts {kills} such kills in this control group)"
-    return f"was killed, most likely for lack of memory{count}; give the node more memory"
+    if kills is None:
+        return "was killed by signal 9, perhaps for lack of memory; the kernel's log says whether that was the cause"
+    count = f"the kernel counts {kills} such kills in this control group"
+    return f"was killed, most likely for lack of memory ({count}); give the node more memory"
 
 
 def _kills_for_memory() -> int | None:
