@@ -56,8 +56,10 @@ async def test_a_batch_leaves_its_node_at_once_and_as_a_whole(leader, client):
     assert len(leader.state.exchange.orders()) == len(BATCH)
 
 
-async def test_commands_keep_their_order_before_and_after_a_batch(leader, client):
-    await client.submit_once([*[{"op": "tick"}] * (PART - 2), new("old"), CANCEL_ALL])
+async def test_commands_keep_their_order_before_and_after_a_batch(leader, follower, client):
+    crowd = [Tick()] * (leader.config.limits.max_in_flight_entries + 1) * MAX_ENTRY_COMMANDS
+    await follower.submissions.submit(crowd, wait_s=0)
+    await client.submit_once([new("old"), CANCEL_ALL])
     assert (await client.submit_once(BATCH))[0]["origin"].endswith("-batch")
     assert (await client.cancel("alice", client_order_id=f"a{PART}"))["status"] == "accepted"
     assert [one.client_order_id for one in leader.state.exchange.orders()] == [f"a{n}" for n in range(PART)]
