@@ -86,17 +86,13 @@ async def reasons_of_absence(cluster: Mapping[str, Any]) -> dict[str, str]:
 
 
 async def _probe(address: str) -> str:
-    import asyncio
-
-    from raftbook.client.transport.reasons import reason_of
+    from raftbook.basics.dialling import DialError, Dialler
 
     host, _, port = address.rpartition(":")
     try:
-        async with asyncio.timeout(PROBE_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
-    except OSError as error:  # TimeoutError is one of them.
-        return reason_of(error)
-    writer.close()
+        (await Dialler().connect(host.strip("[]"), int(port), PROBE_TIMEOUT_S)).close()
+    except DialError as error:
+        return str(error)
     return RUNS_ALONE
 
 

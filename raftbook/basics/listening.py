@@ -11,7 +11,8 @@ import errno
 import socket
 import ssl
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple
+from functools import cache
+from typing import Any, Final, NamedTuple
 
 from structlog import get_logger
 
@@ -66,17 +67,17 @@ class ListenAddress(NamedTuple):
 
         Raises AddressInUseError where another process listens, ConfigError where the address is not this machine's.
         """
-        host = self.listen_host or self.host
-        listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)
         try:
-            # The old connections of a process that has ended do not hold a port, one that listens does.
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind((host, self.port))
+            *preferred, last = addresses_to_listen_on(self.listen_host or self.host)
+            for family, address in preferred:
+                try:
+                    return _bound(family, address, self.port)
+                except OSError as error:
+                    if error.errno not in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                        raise
+            return _bound(*last, self.port)
         except OSError as error:
-            listener.close()
             raise self.failure(error) from error
-        listener.setblocking(False)
-        return listener
 
     def failure(self, error: OSError) -> RaftbookError:
         """What to tell the operator when binding or listening failed."""
@@ -87,11 +88,39 @@ class ListenAddress(NamedTuple):
                 f"running?), or change {self.configured_as}"
             )
         reason = error.strerror or str(error)
+        if isinstance(error, socket.gaierror):
+            reason = f"the lookup of this name failed: {reason}"
         setting = self.configured_as if self.listen_host is None else self.host_setting
         remedy = f"Set {setting} to an address of this machine"
         if self.listen_host is None and self.host_setting is not None:
             remedy += f". If others reach it through NAT, set {self.host_setting} to such an address instead"
         return ConfigError(f"{place}: {reason}. {remedy}")
+
+
+@cache
+def addresses_to_listen_on(host: str) -> list[tuple[int, tuple[Any, ...]]]:
+    """The families and socket addresses of a host, IPv4 first. Raises OSError.
+
+    A process looks each name up once. The FIX door binds again on the node's loop, which must not wait for DNS.
+    """
+    try:
+        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    except UnicodeError as error:
+        raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from error
+    return sorted(((family, address) for family, *_, address in found), key=lambda one: one[0] != socket.AF_INET)
+
+
+def _bound(family: int, address: tuple[Any, ...], port: int) -> socket.socket:
+    listener = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        # The old connections of a process that has ended do not hold a port, one that listens does.
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((address[0], port, *address[2:]))
+    except OSError:
+        listener.close()
+        raise
+    listener.setblocking(False)
+    return listener
 
 
 _log = get_logger()

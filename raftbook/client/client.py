@@ -110,6 +110,7 @@ class RaftbookClient:
 
     - `api_key` is the key that `raftbook account create` printed.
     - `timeout_s` limits the wait for each answer, in addition to the time that the request itself asks for.
+      The first lookup of a host name may take three times as long.
     - `ca_file` holds the cluster's CA certificate, for https URLs. The default is the system's list of CAs.
     - `certificate_file` and `key_file` hold the client's own certificate, if the nodes require one.
     - `encoding` is the format of WebSocket messages: "json" or "cbor". With "json", compiled sessions use binary.
@@ -142,7 +143,7 @@ class RaftbookClient:
         self._timeout_s = float(timeout_s)
         self._fetcher = Fetcher()
         self._encoding = encoding
-        self._http = HttpExchange(Authenticator(api_key), tls, transport)
+        self._http = HttpExchange(Authenticator(api_key), tls, transport, lookup_timeout_s=3 * self._timeout_s)
         self._http.know(checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._pending = PendingCommands(self._http, is_enabled=keep_order)

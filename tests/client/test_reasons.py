@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 
 import httpx
 import pytest
@@ -48,11 +47,6 @@ async def test_nobody_listens():
 async def test_nobody_answers():
     with free_listener() as silent:
         assert await reason_at(f"http://127.0.0.1:{silent.getsockname()[1]}") == "no answer in time"
-
-
-def test_there_is_no_such_host():
-    error = socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-    assert reason_of(error) == "no such host: Name or service not known"
 
 
 @pytest.mark.parametrize(

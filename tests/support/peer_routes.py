@@ -29,12 +29,13 @@ def install() -> None:
     from uvloop import Loop  # noqa: PLC0415 (others load less)
 
     routes = json.loads(os.environ[VARIABLE])
-    connect = Loop.create_connection
+    connect = Loop.sock_connect
 
-    def connect_through(self, new_protocol, host=None, port=None, **options):
-        return connect(self, new_protocol, host, routes.get(str(port), port), **options)
+    def connect_through(self, sock, address):
+        host, port = address
+        return connect(self, sock, (host, routes.get(str(port), port)))
 
-    Loop.create_connection = connect_through
+    Loop.sock_connect = connect_through
 
 
 if __name__ == "__main__":

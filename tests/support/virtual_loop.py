@@ -107,6 +107,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         self._clock = _Selector()
         self._listeners: dict[int, Listener] = {}
+        self._dialled: weakref.WeakKeyDictionary[socket.socket, tuple[Address, Address]] = weakref.WeakKeyDictionary()
         self._ports = itertools.count(20_000)
         super().__init__(self._clock)
 
@@ -127,7 +128,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             raise _refusal()
         return self._listeners[port].connect_from((from_host, next(self._ports)))
 
+    async def sock_connect(self, sock, address):
+        """Puts one end of a pair under the socket's descriptor."""
+        with self.connect(address[1]) as end:
+            os.dup2(end.fileno(), sock.fileno(), inheritable=False)
+            self._dialled[sock] = end.getsockname(), end.getpeername()
+
     async def create_connection(self, protocol_factory, host=None, port=None, *, sock=None, **options):
+        if sock in self._dialled:
+            sock = _End(sock, *self._dialled.pop(sock))
         from_host, _ = options.pop("local_addr", None) or (_HOST, 0)
         if options.get("ssl"):
             options.setdefault("server_hostname", host)
@@ -144,7 +153,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         """On the loop, because its time would not wait for a thread."""
 
         async def run():
-            return func(*args)
+            return await self.getaddrinfo(*args[:2]) if func is socket.getaddrinfo else func(*args)
 
         return self.create_task(run())
 

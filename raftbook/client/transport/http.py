@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import httpx
 
+from raftbook.basics.dialling import LOOKUP_TIMEOUT_S, Dialler
 from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.ids import random_id
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
@@ -38,7 +39,11 @@ class HttpExchange:
     """
 
     def __init__(
-        self, authenticator: Authenticator, tls: ssl.SSLContext | None, transport: httpx.AsyncBaseTransport | None
+        self,
+        authenticator: Authenticator,
+        tls: ssl.SSLContext | None,
+        transport: httpx.AsyncBaseTransport | None,
+        lookup_timeout_s: float = LOOKUP_TIMEOUT_S,
     ) -> None:
         self.authenticator = authenticator
         self.clock = authenticator.clock
@@ -52,12 +57,12 @@ class HttpExchange:
         """Headers with the name and id of the first cluster that answered. Any other cluster refuses them."""
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
-        self._http = httpx.AsyncClient(
-            verify=False if tls is None else tls,  # Without a context, `_send` refuses https URLs.
-            transport=transport,
-            trust_env=False,  # Ignore the environment's proxy settings.
-            limits=httpx.Limits(max_connections=16, max_keepalive_connections=16),
-        )
+        self.dialler = Dialler(lookup_timeout_s)
+        if transport is None:
+            from raftbook.client.transport.dialled_http import DialledTransport  # noqa: PLC0415 (slow to import)
+
+            transport = DialledTransport(self.dialler, tls)
+        self._http = httpx.AsyncClient(transport=transport, trust_env=False)  # Ignore the environment's proxies.
 
     def know(self, urls: Mapping[str, str | None]) -> None:
         """Takes the logins of `urls`, the result of `checked_urls_of`."""
@@ -115,7 +120,7 @@ class HttpExchange:
             if response.status_code == 401 and self.authenticator.heard(url, response.headers):
                 detail = (
                     f"several nodes take turns at {url}, but a signature is valid for one node; its proxy must keep to "
-                    "one node (in nginx: `hash raftbook consistent;`, and no `backup`)"
+                    "one node (as in deploy/haproxy.cfg; in nginx: `hash raftbook consistent;`, and no `backup`)"
                 )
                 raise ProblemError(401, "signature_invalid", detail)
         self.authenticator.heard(url, response.headers)

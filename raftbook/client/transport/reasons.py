@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-import socket
 import ssl
 from datetime import UTC, datetime
 from typing import Final
 
+from raftbook.basics.dialling import DialError
 from raftbook.security.tls import cure_of_refusal, files_of_client
 
 _PLAIN_HTTP: Final = frozenset(
@@ -25,6 +25,11 @@ def reason_of(error: BaseException, tls: ssl.SSLContext | None = None) -> str:
     chain = [error]
     while (behind := chain[-1].__cause__ or chain[-1].__context__) is not None and behind not in chain:
         chain.append(behind)
+    for cause in chain:
+        if isinstance(cause, DialError):
+            return str(cause)
+    if tls is not None and type(error).__name__ == "ConnectTimeout":
+        return "no answer to the TLS handshake in time"
     # The innermost cause says most.
     explained = (words for cause in reversed(chain) if (words := _words(cause, tls)) is not None)
     return next(explained, str(error) or type(error).__name__)
@@ -51,8 +56,6 @@ def _words(error: BaseException, tls: ssl.SSLContext | None) -> str | None:
         if tls is None:
             return f"{left}; if it uses TLS, write https://"
         return f"{left}; if it requires a client certificate, {cure_of_refusal(files_of_client(tls))}"
-    if isinstance(error, socket.gaierror):
-        return f"no such host: {error.strerror}"
     if isinstance(error, TimeoutError) or type(error).__name__.endswith("Timeout"):
         return "no answer in time"
     if isinstance(error, OSError) and error.errno is not None and error.strerror:

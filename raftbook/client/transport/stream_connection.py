@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast
 from urllib.parse import urlsplit
 
 import cbor2
+import httpx
 import msgspec
 
+from raftbook.basics.dialling import closed_on_error
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
 from raftbook.client.transport.binary import AnswerReader, order_bytes, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
@@ -189,20 +191,30 @@ async def open_connection(
     from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)
 
     tls = http.tls if is_https(url) else None
+    address = httpx.URL(url)
+    host, port = address.raw_host.decode("ascii"), address.port or (443 if is_https(url) else 80)
     try:
-        websocket = await connect(
-            f"ws{url.removeprefix('http')}{STREAM_TARGET}",
-            additional_headers=await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET),
-            subprotocols=[cast("Subprotocol", SUBPROTOCOL)] if wants_binary else None,
-            ssl=tls,
-            compression=None,
-            proxy=None,  # Ignore the environment's proxy settings.
-            open_timeout=OPEN_TIMEOUT_S,
-            close_timeout=CLOSE_TIMEOUT_S,
-            ping_interval=PING_INTERVAL_S if pings else None,
-            ping_timeout=PING_INTERVAL_S,
-            max_size=MAX_MESSAGE_BYTES,
-        )
+        with closed_on_error(await http.dialler.connect(host, port, OPEN_TIMEOUT_S)) as connection:
+            opening = connect(
+                f"ws{url.removeprefix('http')}{STREAM_TARGET}",
+                sock=connection,
+                # Sign after the lookup, which may take longer than a signature is valid.
+                additional_headers=await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET),
+                subprotocols=[cast("Subprotocol", SUBPROTOCOL)] if wants_binary else None,
+                ssl=tls,
+                compression=None,
+                proxy=None,  # Ignore the environment's proxy settings.
+                open_timeout=OPEN_TIMEOUT_S,
+                close_timeout=CLOSE_TIMEOUT_S,
+                ping_interval=PING_INTERVAL_S if pings else None,
+                ping_timeout=PING_INTERVAL_S,
+                max_size=MAX_MESSAGE_BYTES,
+            )
+            opening.process_redirect = lambda exc: exc  # type: ignore[method-assign]  # An error, as over HTTP.
+            websocket = await opening
+    except TimeoutError as error:
+        step = "WebSocket" if tls is None else "TLS or WebSocket"
+        raise unreachable({url: f"no answer to the {step} handshake in time"}) from error
     except errors.InvalidStatus as error:
         if error.response.status_code == 401 and http.authenticator.refused(url, error.response.headers) and retries:
             return await open_connection(

@@ -6,8 +6,7 @@ It may work all the same, since it dials its peers too. So this is a warning, an
 
 from __future__ import annotations
 
-import socket
-
+from raftbook.basics.listening import addresses_to_listen_on
 from raftbook.cluster.config.cluster import NodeConfig, is_loopback
 
 
@@ -37,6 +36,7 @@ def loopback_warning(node: NodeConfig, setting: str) -> str | None:
 def _address_of(host: str) -> str | None:
     """The address to which a node binds for this host. None if the name is unknown."""
     try:
-        return host if ":" in host else socket.gethostbyname(host)
+        _, address = addresses_to_listen_on(host)[0]
+        return str(address[0])
     except OSError:
         return None

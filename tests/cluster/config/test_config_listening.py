@@ -51,7 +51,8 @@ def test_it_replaces_an_address_that_the_machine_does_not_have():
 
 def test_a_node_that_listens_out_of_reach_gets_a_warning(monkeypatch):
     def warning(host: str, address: str, more: str = "") -> str | None:
-        monkeypatch.setattr(socket, "gethostbyname", {"one": address, "two": "10.0.0.2"}.__getitem__)
+        found = {"one": [(socket.AF_INET, (address, 0))]}
+        monkeypatch.setattr("raftbook.cluster.config.own_names.addresses_to_listen_on", found.__getitem__)
         other = '[[nodes]]\nid = "n2"\npeer_address = "two:7101"\napi_address = "two:8101"\n'
         config = parse(MINIMAL.replace("127.0.0.1", host) + more + other + SECURITY)
         return loopback_warning(config.node("n1"), "a setting")
@@ -62,3 +63,18 @@ def test_a_node_that_listens_out_of_reach_gets_a_warning(monkeypatch):
     on_loopback = 'listen_host = "127.0.0.1"\n'
     assert "announces one, but listens on the loopback address 127.0.0.1" in warning("one", "10.0.0.1", on_loopback)
     assert warning("127.0.0.2", "", on_loopback) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "hosts", "bound"),
+    [
+        pytest.param("six.test", ["::1"], "::1", marks=pytest.mark.system),
+        ("both.test", ["::1", "127.0.0.1"], "127.0.0.1"),
+    ],
+)
+def test_a_name_is_looked_up_once_and_means_ipv6_if_it_has_nothing_else(monkeypatch, name, hosts, bound):
+    answers = [[socket.getaddrinfo(host, 0)[0] for host in hosts]]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answers.pop())
+    for _ in range(2):
+        with ListenAddress.for_fix("n1", (name, 0)).bind() as listener:
+            assert listener.getsockname()[0] == bound

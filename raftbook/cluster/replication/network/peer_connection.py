@@ -55,7 +55,7 @@ class TransportLimits:
     """Bounds of the peer network. Beyond each of them a connection is closed, and the log says why."""
 
     handshake_timeout_s: float = 2.0
-    """From dialling or accepting to an established connection."""
+    """For each step after the lookup of a name: TCP, TLS, and the handshake of the nodes."""
     idle_timeout_s: float = 2.0
     """Without a byte from the peer. An end with nothing to say sends a keep-alive four times in this time."""
     redial_min_delay_s: float = 0.05

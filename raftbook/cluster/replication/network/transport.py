@@ -33,6 +33,7 @@ from typing import Final, NamedTuple, TypeVar, cast
 
 from structlog import get_logger
 
+from raftbook.basics.dialling import DialError, Dialler, closed_on_error
 from raftbook.basics.listening import Acceptor, ListenAddress, connect_protocol
 from raftbook.cluster.replication.network.binding import why_apart
 from raftbook.cluster.replication.network.messages import (
@@ -140,6 +141,7 @@ class TcpPeerTransport:
         self._acceptor: Acceptor | None = None
         self._knocking: dict[asyncio.Task[None], str] = {}
         """The handshakes of TLS with strangers, the oldest first -> their sources."""
+        self._tcp = Dialler()
         self._diallers: dict[str, asyncio.Task[None]] = {}
         self._open: dict[PeerConnection, None] = {}
         self._strangers: dict[PeerConnection, str] = {}
@@ -326,17 +328,26 @@ class TcpPeerTransport:
     async def _dial(self, peer: str, address: Address, protocol_version: int) -> PeerConnection | None:
         connection = self._new_connection(dialled=peer, protocol_version=protocol_version)
         is_made = False
+        timeout_s = self._limits.handshake_timeout_s
         try:
-            async with asyncio.timeout(self._limits.handshake_timeout_s):
-                await self._loop.create_connection(
-                    lambda: cast("asyncio.Protocol", connection),
-                    *address,
-                    ssl=self._tls.dialling if self._tls else None,
-                    server_hostname=peer if self._tls else None,
-                )
+            tcp = await self._tcp.connect(address[0], address[1], timeout_s)
+            if peer in self._established:  # It has dialled meanwhile, as during a slow lookup.
+                tcp.close()
+                return None
+            with closed_on_error(tcp):
+                async with asyncio.timeout(timeout_s):
+                    await self._loop.create_connection(
+                        lambda: cast("asyncio.Protocol", connection),
+                        sock=tcp,
+                        ssl=self._tls.dialling if self._tls else None,
+                        server_hostname=peer if self._tls else None,
+                    )
             is_made = True
         except OSError as error:  # TimeoutError and ssl.SSLError are among them.
-            reason = str(error) or f"the connection was not established within {self._limits.handshake_timeout_s} s"
+            silence = f"no answer within {timeout_s:g} s" if isinstance(error, TimeoutError) else "it hung up"
+            reason = str(error) or silence
+            if self._tls and not isinstance(error, DialError):
+                reason = f"the TLS handshake failed: {reason}"
             self._peer_failed(peer, f"it cannot be reached at {address[0]}:{address[1]}: {reason}")
             return None
         finally:

@@ -1,0 +1,45 @@
+"""Lets httpx connect through a Dialler. httpx has no public way to do so, so this file uses two private names."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import httpcore
+import httpx
+from anyio.abc import SocketStream
+from httpcore._backends.anyio import AnyIOStream
+
+from raftbook.basics.dialling import Dialler, closed_on_error
+
+if TYPE_CHECKING:
+    import ssl
+
+
+class DialledTransport(httpx.AsyncHTTPTransport):
+    """Without `tls`, the caller must refuse https URLs."""
+
+    def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
+        self._pool = httpcore.AsyncConnectionPool(
+            ssl_context=tls, max_connections=16, keepalive_expiry=5.0, network_backend=_Backend(dialler)
+        )
+
+
+class _Backend(httpcore.AsyncNetworkBackend):
+    def __init__(self, dialler: Dialler) -> None:
+        self._dialler = dialler
+
+    async def connect_tcp(
+        self,
+        host: str,
+        port: int,
+        timeout: float | None = None,  # noqa: ASYNC109 (httpcore names it)
+        local_address: str | None = None,
+        socket_options: object = None,
+    ) -> httpcore.AsyncNetworkStream:
+        del local_address, socket_options  # The pool has none.
+        assert timeout is not None, "every request has a time limit"
+        try:
+            with closed_on_error(await self._dialler.connect(host, port, timeout)) as connection:
+                return AnyIOStream(await SocketStream.from_socket(connection))
+        except (OSError, ValueError) as error:  # anyio raises ValueError if the connection was reset already.
+            raise httpcore.ConnectError(error) from error

@@ -1,0 +1,25 @@
+"""Sockets that are handed to uvloop. tests/client/test_names.py has names and addresses."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+
+import uvloop
+
+from raftbook.basics.dialling import Dialler
+
+
+def test_a_connection_that_ends_at_once_does_not_close_the_next_file():
+    class Protocol(asyncio.Protocol):
+        def connection_made(self, transport):
+            transport.abort()
+
+    async def connect_and_open(address):
+        connection = await Dialler().connect(*address, 5)
+        await asyncio.get_running_loop().create_connection(Protocol, sock=connection)
+        return os.open(os.devnull, os.O_RDONLY)  # It gets the same descriptor.
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        os.close(uvloop.run(connect_and_open(server.getsockname())))
