@@ -110,6 +110,23 @@ def _key_in(path: Path, *, warn: bool) -> str:
     return key
 
 
+class _NotGiven(str):
+    """The default URL, if the user has named no node."""
+
+    __slots__ = ()
+
+
+def _mark_default(context: typer.Context, value: str) -> str:
+    source = context.get_parameter_source("url")
+    is_default = source is not None and source.name == "DEFAULT"
+    return _NotGiven(value) if is_default and not context.resilient_parsing else value
+
+
+def state_folder() -> Path:
+    """The folder for what commands remember between runs."""
+    return Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")) / "raftbook"  # noqa: PTH111 (Path raises without a home)
+
+
 class Access(NamedTuple):
     """The options of all commands that talk to nodes."""
 
@@ -120,6 +137,7 @@ class Access(NamedTuple):
             metavar="URL",
             help="The address of a node, or of several, separated by commas. The leader among them is preferred.",
             envvar="RAFTBOOK_URL",
+            callback=_mark_default,
             rich_help_panel=PANEL,
         ),
     ] = DEFAULT_URL
@@ -145,8 +163,14 @@ def open_client(access: Access, *, timeout_s: float = 10.0, prefer_leader: bool 
     """A client with these options. Raises WrongUsageError if one of them is not valid."""
     from raftbook.client import RaftbookClient
 
+    found = []
+    if isinstance(access.url, _NotGiven):
+        from cli.common.local_nodes import survivors
+
+        found = survivors(access.url, state_folder() / "local-cluster")
     try:
-        return RaftbookClient(
+        client = RaftbookClient(
+            [node.url for node in found],
             [url for url in access.url.split(",") if url.strip()] or access.url,
             api_key=access.api_key,
             timeout_s=timeout_s,
@@ -159,6 +183,9 @@ def open_client(access: Access, *, timeout_s: float = 10.0, prefer_leader: bool 
         raise WrongUsageError(str(error)) from error
     except ConfigError as error:
         raise WrongUsageError(f"--url or RAFTBOOK_URL: {error}") from error
+    if found:
+        client._http.pin_cluster(found[0].cluster)  # noqa: SLF001 (any other cluster refuses its requests)
+    return client
 
 
 async def _certified_hosts(url: str, ca_file: Path | None) -> list[str]:
@@ -166,14 +193,18 @@ async def _certified_hosts(url: str, ca_file: Path | None) -> list[str]:
     import asyncio
     import ssl
 
+    from raftbook.basics.dialling import Dialler, closed_on_error
+
     address = urlsplit(url)
     if address.scheme != "https" or address.hostname is None:
         return []
     try:
         context = ssl.create_default_context(cafile=ca_file)
         context.check_hostname = False  # Nothing is sent: only the certificate is read.
-        async with asyncio.timeout(PROBE_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(address.hostname, address.port or 443, ssl=context)
+        tcp = await Dialler(PROBE_TIMEOUT_S).connect(address.hostname, address.port or 443, PROBE_TIMEOUT_S)
+        with closed_on_error(tcp):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                _, writer = await asyncio.open_connection(sock=tcp, ssl=context, server_hostname=address.hostname)
     except OSError:  # ssl.SSLError and TimeoutError are among them.
         return []
     certificate = writer.get_extra_info("peercert")

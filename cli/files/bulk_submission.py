@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import typer
 
-from cli.common.access import Access, talk
+from cli.common.access import Access, state_folder, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import unknown_symbol
 from cli.common.submission import new_client_order_id
@@ -356,8 +356,7 @@ class LostOrder(msgspec.Struct):
 
 
 def default_path() -> Path:
-    folder = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    return Path(folder) / "raftbook" / "lost-answers.json"
+    return state_folder() / "lost-answers.json"
 
 
 class LostAnswers:

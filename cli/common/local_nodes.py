@@ -1,0 +1,90 @@
+"""Finds the other nodes of the local cluster, if no URL was given and the node at the default URL is down.
+
+The local cluster is the one that last answered there; a file keeps its id. Before any has answered, it is the only
+cluster on the next ports that has a member at that address. No key is sent during the search.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from raftbook.errors import UnreachableError
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
+
+NEIGHBORS: Final = tuple(f"http://127.0.0.1:{port}" for port in range(8102, 8106))
+"""The other nodes of the largest shipped configuration."""
+_TIMEOUT_S: Final = 1.0
+_MAX_ANSWER_BYTES: Final = 1 << 20
+
+
+class Survivor(NamedTuple):
+    url: str
+    cluster: dict[str, str]
+    """The headers with the name and the id of its cluster."""
+    members: list[str]
+    """The URLs of its cluster. Empty if it tells them only to a key."""
+
+
+def survivors(default_url: str, memory: Path) -> list[Survivor]:
+    """The nodes to use instead of `default_url`. Raises UnreachableError if those that run may be another cluster's."""
+    last = None
+    with contextlib.suppress(OSError, ValueError):
+        last = memory.read_text(encoding="utf-8")
+    try:
+        _, cluster, _ = _get(default_url, "/healthz")
+    except (ConnectionRefusedError, TimeoutError) as error:
+        is_refused = isinstance(error, ConnectionRefusedError)
+    except (OSError, HTTPException):
+        return []  # Something runs there, and the client will say what is wrong with it.
+    else:
+        if _identity(cluster) != last:
+            with contextlib.suppress(OSError):
+                memory.parent.mkdir(parents=True, exist_ok=True)
+                memory.write_text(_identity(cluster), encoding="utf-8")
+        return []
+
+    with ThreadPoolExecutor() as pool:
+        running = [node for node in pool.map(_node_at, NEIGHBORS) if node is not None]
+    if same := [node for node in running if _identity(node.cluster) == last]:
+        return same
+    if not is_refused:
+        return []  # The node may only be slow, and nothing tells its cluster.
+    claiming = [node for node in running if default_url in node.members]
+    if last is None and len({_identity(node.cluster) for node in claiming}) == 1:
+        return claiming
+    if running:
+        others = ", ".join(f"{node.url} (cluster {node.cluster[CLUSTER_HEADER]})" for node in running)
+        raise UnreachableError(
+            f"no node answers at {default_url} (refused). Nodes run at {others}, but they may belong to another "
+            "cluster; to use one of them, give its URL with --url or RAFTBOOK_URL",
+            {default_url: "refused"},
+        )
+    return []
+
+
+def _identity(cluster: dict[str, str]) -> str:
+    return " ".join(cluster.values())
+
+
+def _node_at(url: str) -> Survivor | None:
+    with contextlib.suppress(OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError):
+        status, cluster, body = _get(url, "/v1/cluster")
+        told = json.loads(body) if status == HTTPStatus.OK else {"nodes": []}
+        if cluster.keys() == {CLUSTER_HEADER, CLUSTER_ID_HEADER} and not told.get("is_instance"):
+            return Survivor(url, cluster, [f"http://{node['api_address']}" for node in told["nodes"]])
+    return None
+
+
+def _get(url: str, path: str) -> tuple[int, dict[str, str], bytes]:
+    with contextlib.closing(HTTPConnection(urlsplit(url).netloc, timeout=_TIMEOUT_S)) as connection:
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        cluster = {name: answer.headers[name] for name in (CLUSTER_HEADER, CLUSTER_ID_HEADER) if name in answer.headers}
+        return answer.status, cluster, answer.read(_MAX_ANSWER_BYTES)
