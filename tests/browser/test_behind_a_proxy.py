@@ -5,16 +5,20 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+import httpx
 import msgspec
 from playwright.async_api import expect
 
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.security.certificates import LEAF_DAYS
+from raftbook.security.signing import NODE_HEADER
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_page import enter
 from tests.support.certificates import make_certificates
+from tests.support.haproxy import behind_haproxy
 from tests.support.nginx import behind_nginx
 from tests.support.prepared_processes import PreparedCluster
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,16 +32,28 @@ NAME = "exchange.localhost"
 """Browsers take every name below localhost for this machine; to a node it is a stranger's."""
 
 
-async def test_the_page_trades_through_the_proxy_and_outlives_the_node_behind_it(tmp_path: Path, browser: Browser):
+@pytest.mark.parametrize(
+    ("proxy", "fault"), [(behind_nginx, "kill"), pytest.param(behind_haproxy, "pause", marks=pytest.mark.long)]
+)
+async def test_the_page_trades_through_the_proxy_and_outlives_the_node_behind_it(
+    tmp_path: Path, browser: Browser, proxy, fault
+):
     certificates = make_certificates(tmp_path / "certificates", [])
     certificates.new_node("proxy", [NAME], now=datetime.now(UTC), days=LEAF_DAYS)
     with PreparedCluster(tmp_path / "cluster", limits=LimitsConfig(storage_reserve_bytes=1 << 20)) as cluster:
         nodes = [node.api_address for node in cluster.config.nodes]
-        async with behind_nginx(nodes, tmp_path, certificates) as port:
+        async with proxy(nodes, tmp_path, certificates) as port:
             origin = f"https://{NAME}:{port}"
             security = SecurityConfig(trusted_proxies=("127.0.0.1",), allowed_origins=(origin,))
             cluster.config = msgspec.structs.replace(cluster.config, security=security)
             await cluster.start_and_elect()
+            async with httpx.AsyncClient(verify=False, trust_env=False) as http:
+
+                async def node_in_use() -> str:
+                    answer = (await http.get(f"https://127.0.0.1:{port}/readyz")).raise_for_status()
+                    return answer.headers[NODE_HEADER].partition(".")[0]
+
+                used = await until(node_in_use, ignoring=httpx.HTTPError)
             context = await browser.new_context(ignore_https_errors=True)
             context.set_default_timeout(PATIENCE_MS)
             try:
@@ -53,7 +69,10 @@ async def test_the_page_trades_through_the_proxy_and_outlives_the_node_behind_it
                 await expect(page.locator("#agreement-text")).to_have_text("3 of 3 nodes answer")
                 assert complaints == []
 
-                cluster.kill("n1")
+                getattr(cluster, fault)(used)
+                if fault == "pause":  # An order that is sent to a node that hangs runs out of time there.
+                    await expect(page.locator("#agreement-text")).to_have_text("2 of 3 nodes answer")
+                    await expect(page.locator("#connection")).to_have_attribute("data-phase", "live")
                 await enter(page, "buy", "100.20", "2")
                 await expect(page.locator("#order-rows tr")).to_have_count(2)
             finally:

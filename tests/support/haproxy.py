@@ -1,0 +1,69 @@
+"""HAProxy before three nodes, with the configuration that we ship."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import socket
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from tests.support.waiting import until
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Sequence
+    from pathlib import Path
+
+    from raftbook.security.certificate_files import CertificateFolder
+
+
+@contextlib.asynccontextmanager
+async def behind_haproxy(
+    nodes: Sequence[str],
+    folder: Path,
+    certificates: CertificateFolder,
+    *,
+    ca_file: str | None = None,
+    node_ids: Sequence[str] = ("n1", "n2", "n3"),
+) -> AsyncIterator[int]:
+    """The port of loopback on which it serves these nodes (HOST:PORT) over TLS, with the certificate `proxy`.
+
+    `ca_file` is that of the nodes, if they use TLS. The log is haproxy.log in `folder`.
+    """
+    program = shutil.which("haproxy", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
+    if program is None:
+        pytest.skip("needs HAProxy (Debian: apt-get install haproxy)")
+    (port,) = free_ports(1, besides={int(node.rpartition(":")[2]) for node in nodes})
+    public, settings, log = folder / "exchange.pem", folder / "haproxy.cfg", folder / "haproxy.log"
+    public.write_text(certificates.certificate_file("proxy").read_text() + certificates.key_file("proxy").read_text())
+    text = re.sub(r"(?m)^ *(log|user|group) .*\n", "", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
+    for shipped, ours in (
+        (":::443 v4v6", f"127.0.0.1:{port}"),
+        ("/etc/haproxy/exchange.pem", str(public)),
+        ("/etc/haproxy/ca.pem", ca_file) if ca_file else (" ssl verify required ca-file /etc/haproxy/ca.pem", ""),
+        *((f"10.0.0.{number}:8101", node) for number, node in enumerate(nodes, 1)),
+    ):
+        assert shipped in text, f"the configuration has no {shipped}"
+        text = text.replace(shipped, ours)
+    settings.write_text(re.sub(r"\bn([123])\b", lambda found: node_ids[int(found[1]) - 1], text))
+    with log.open("w") as output:
+        process = await asyncio.create_subprocess_exec(program, "-db", "-n", "200", "-f", str(settings), stderr=output)
+
+    def listens() -> bool:
+        assert process.returncode is None
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    try:
+        await until(listens)
+        yield port
+    finally:
+        if process.returncode is None:
+            process.terminate()
+        await process.wait()
+        print(log.read_text())

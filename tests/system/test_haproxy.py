@@ -1,0 +1,171 @@
+"""Nodes with TLS and keys behind deploy/haproxy.cfg. Clients trust only the proxy's CA, so they cannot go around it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import ExitStack, asynccontextmanager
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.stream_connection import open_connection
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.errors import RaftbookError
+from raftbook.security.signing import format_key
+from raftbook.trials.processes.local_cluster import free_ports
+from tests.support.certificates import make_certificates
+from tests.support.haproxy import behind_haproxy
+from tests.support.waiting import until
+from tests.system.system_cluster import DEADLINE_S
+from tests.system.test_api_keys import FOUNDING_KEYS, MONITOR, OPERATOR
+from tests.system.test_instances import ORDER
+from tests.system.test_storage_full import LIMITS, Disks
+
+pytestmark = pytest.mark.long
+
+KEY = format_key(OPERATOR)
+CHECKS_S = 7
+"""Longer than the proxy takes to give up a node."""
+
+
+class Venue:
+    """A signing client, a WebSocket that never reconnects, and an instance. All use the node `used` at first."""
+
+    def __init__(self, used, client, stream, instance):
+        self.used, self.client, self.stream, self.instance = used, client, stream, instance
+        self.orders = []
+
+    def order(self):
+        self.orders.append(f"o{len(self.orders)}")
+        return {**ORDER, "client_order_id": self.orders[-1], "valid_for_s": 50}
+
+    async def trade(self):
+        for client in (self.client, self.instance):
+            report = await eventually(partial(client.submit, self.order()))
+            assert report["status"] == "accepted"
+
+    async def node(self):
+        return (await self.client.node())["node_id"]
+
+    async def moves_on(self):
+        await self.trade()
+        assert await self.node() != self.used
+        await until(lambda: not self.stream.is_open)
+
+    async def serves_without_leader(self):
+        await asyncio.sleep(CHECKS_S)
+        assert (await self.client.book("ACME"))["bids"]
+        assert self.client.stale_since is not None
+        (report,) = await self.client.submit_once([self.order()])
+        assert report["status"] == "pending"
+
+
+async def eventually(condition):
+    return await until(condition, deadline_s=DEADLINE_S, ignoring=RaftbookError)
+
+
+@asynccontextmanager
+async def venue_of(cluster, folder, *, at_leader):
+    own = folder / "own"
+    make_certificates(own, cluster.node_ids)
+    public = make_certificates(folder / "public", ["proxy"])
+    security = SecurityConfig(
+        ca_file=f"{own}/ca.pem",
+        certificate_file=f"{own}/{{id}}.pem",
+        key_file=f"{own}/{{id}}.key",
+        require_keys=True,
+        trusted_proxies=("127.0.0.1",),
+    )
+    cluster.config, cluster.read_key = (
+        replace(cluster.config, security=security, keys=FOUNDING_KEYS),
+        format_key(MONITOR),
+    )
+    leader = await cluster.start_and_elect()
+    await cluster.wait_for_rest()
+    used = leader if at_leader else cluster.others(leader)[0]
+    node_ids = [used, *cluster.others(used)]
+    nodes = [cluster.config.node(node_id).api_address for node_id in node_ids]
+    async with behind_haproxy(nodes, folder, public, ca_file=security.ca_file, node_ids=node_ids) as port:
+        url, ca_file, listen = (
+            f"https://127.0.0.1:{port}",
+            public.certificate_file("ca"),
+            f"127.0.0.1:{free_ports(1)[0]}",
+        )
+        cluster.node_environments["own"] = {"RAFTBOOK_API_KEY": KEY}
+        cluster.run("own", "instance", "start", "--url", url, "--ca-file", str(ca_file), "--listen", listen)
+        async with (
+            RaftbookClient(url, api_key=KEY, ca_file=ca_file) as client,
+            RaftbookClient(f"http://{listen}", api_key=KEY) as instance,
+        ):
+            stream = await open_connection(client._http, url, "json", wants_binary=False, pings=False)
+            venue = Venue(used, client, stream, instance)
+            await venue.trade()
+            assert await venue.node() == used
+            yield venue
+
+            await venue.trade()
+            index, _ = await cluster.wait_for_rest()
+            resting = await client.orders(account="alice", at_least=index)
+            assert sorted(order["client_order_id"] for order in resting) == sorted(venue.orders)
+
+            async def has_all():
+                status = (await instance.get("/v1/instance")).document
+                same = (await instance.book("ACME"))["bids"] == (await client.book("ACME"))["bids"]
+                return same and status["status"] == "confirmed"
+
+            await eventually(has_all)
+
+
+@pytest.mark.parametrize("at_leader", [pytest.param(True, marks=pytest.mark.system), False], ids=["leader", "follower"])
+async def test_it_leaves_a_node_that_hangs_and_does_not_return(make_cluster, tmp_path, at_leader):
+    cluster = make_cluster()
+    async with venue_of(cluster, tmp_path, at_leader=at_leader) as venue:
+        cluster.pause(venue.used)
+        await venue.moves_on()
+        cluster.resume(venue.used)
+        await until(lambda: f"nodes/{venue.used} is UP" in (tmp_path / "haproxy.log").read_text())
+        assert await venue.node() != venue.used
+
+
+async def test_it_leaves_a_node_that_is_cut_off_from_the_others(make_cluster, tmp_path):
+    cluster = make_cluster(proxied=True)
+    async with venue_of(cluster, tmp_path, at_leader=False) as venue:
+        cluster.cut(venue.used)
+        await venue.moves_on()
+        cluster.heal()
+
+
+async def test_it_leaves_a_leader_with_a_full_disk(make_cluster, tmp_path):
+    cluster = make_cluster(limits=LIMITS)
+    with ExitStack() as mounts:
+        disks = Disks(cluster, mounts)
+        async with venue_of(cluster, tmp_path, at_leader=True) as venue:
+            disks.fill(venue.used)
+            await until(lambda: "storage is full" in cluster.log_path(venue.used).read_text())
+            await venue.moves_on()
+            disks.empty(venue.used)
+
+
+@pytest.mark.system
+async def test_it_cuts_nobody_off_when_the_majority_is_lost(make_cluster, tmp_path):
+    cluster = make_cluster()
+    async with venue_of(cluster, tmp_path, at_leader=False) as venue:
+        for node_id in cluster.others(venue.used):
+            cluster.pause(node_id)
+        await venue.serves_without_leader()
+        assert venue.stream.is_open
+        for node_id in cluster.others(venue.used):
+            cluster.resume(node_id)
+
+
+async def test_it_cuts_nobody_off_during_a_slow_election(make_cluster, tmp_path):
+    cluster = make_cluster(proxied=True)
+    async with venue_of(cluster, tmp_path, at_leader=False) as venue:
+        for node_id in cluster.node_ids:
+            cluster.cut(node_id)  # All nodes run, and their votes are held up.
+        await venue.serves_without_leader()
+        cluster.heal()
+        await venue.trade()
+        assert venue.stream.is_open
