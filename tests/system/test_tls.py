@@ -211,6 +211,9 @@ async def test_a_renewed_certificate_is_taken_without_a_restart(cluster: SystemC
         )
         assert await serial_number() == before
         kept.certificate_file("n3").write_bytes(good)
+        kept.renew("n3", hosts=None, now=datetime.now(UTC), days=60)
+        os.kill(cluster.process_id("n3"), signal.SIGHUP)  # The failed reload is a need until one succeeds.
+        await taken(before)
 
 
 @pytest.mark.parametrize(
