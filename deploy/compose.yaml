@@ -10,7 +10,7 @@ x-image: &image
 x-node: &node
   <<: *image
   restart: unless-stopped           # After a reboot too. A node that has halted refuses to start, and its log says what to do.
-  stop_grace_period: 20s            # Handing over, draining and the last snapshot take up to 15 s.
+  stop_grace_period: 30s            # Handing over, draining and the last snapshot take up to 20 s.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -20,7 +20,8 @@ from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
 NEIGHBORS: Final = tuple(f"http://127.0.0.1:{port}" for port in range(8102, 8106))
 """The other nodes of the largest shipped configuration."""
-_TIMEOUT_S: Final = 1.0
+_TIMEOUT_S: Final = 3.0
+"""Windows takes about two seconds to refuse a connection."""
 _MAX_ANSWER_BYTES: Final = 1 << 20
 
 
@@ -39,10 +40,10 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
         last = memory.read_text(encoding="utf-8")
     try:
         _, cluster, _ = _get(default_url, "/healthz")
-    except (ConnectionRefusedError, TimeoutError) as error:
-        is_refused = isinstance(error, ConnectionRefusedError)
+    except ConnectionRefusedError:
+        pass
     except (OSError, HTTPException):
-        return []  # Something runs there, and the client will say what is wrong with it.
+        return []  # Something runs there. If it is only slow, it may be a node of a new cluster.
     else:
         if _identity(cluster) != last:
             with contextlib.suppress(OSError):
@@ -54,8 +55,6 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
         running = [node for node in pool.map(_node_at, NEIGHBORS) if node is not None]
     if same := [node for node in running if _identity(node.cluster) == last]:
         return same
-    if not is_refused:
-        return []  # The node may only be slow, and nothing tells its cluster.
     claiming = [node for node in running if default_url in node.members]
     if last is None and len({_identity(node.cluster) for node in claiming}) == 1:
         return claiming

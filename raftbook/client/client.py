@@ -29,7 +29,7 @@ from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
-from raftbook.client.submitting import Delivery, Submitting, is_definite, with_not_after
+from raftbook.client.submitting import Submitting, is_definite
 from raftbook.client.tables import BookTable, Table, documents_of
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
@@ -305,11 +305,9 @@ class RaftbookClient:
         if not documents:
             return []
         await self._choose_node()
-        now_ns = self.log_time_now
-        delivery = Delivery([with_not_after(document, now_ns) for document in documents])
         submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s, self._lines)
         with self._leader.sending() as reported:
-            reports = await submitting.deliver(delivery, wait_s=float(wait_s))
+            reports = await submitting.deliver(documents, wait_s=float(wait_s))
             reported(reports[-1])
         return reports
 

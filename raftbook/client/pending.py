@@ -42,6 +42,10 @@ class PendingCommands:
             self._items = [one for one in self._items if one.not_after >= now_ns and not pending.covers(one)]
             self._items.append(pending)
 
+    def hold_up(self, url: str) -> bool:
+        """Whether commands for `url` must wait."""
+        return any(one.url != url for one in self._items)
+
     async def wait_at(self, url: str, wait_s: float) -> bool:
         """Waits until commands may go to `url`. Returns False after `wait_s`. Raises UnreachableError, ProblemError."""
         clock = asyncio.get_running_loop().time

@@ -129,8 +129,10 @@ class Submitting:
         for origin, sequence in last_sequences.items():
             self._pending.add(Pending(url, origin, sequence, latest))
 
-    async def deliver(self, delivery: Delivery, *, wait_s: float) -> list[Report]:
+    async def deliver(self, documents: Sequence[Mapping[str, object]], *, wait_s: float) -> list[Report]:
         """See RaftbookClient.submit_many."""
+        now_ns = self._http.clock.now_ns()
+        delivery = Delivery([with_not_after(document, now_ns) for document in documents])
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
         refusals: list[RaftbookError] = []
@@ -140,7 +142,7 @@ class Submitting:
             url = self._nodes.current
             left_s = max(0.0, deadline - clock())
             try:
-                if not await self._attempt(url, delivery, min(ATTEMPT_WAIT_S, left_s)):
+                if not await self._attempt(url, delivery, documents, min(ATTEMPT_WAIT_S, left_s)):
                     break
                 refusals.clear()
                 cause, has_answer = late, True
@@ -172,7 +174,9 @@ class Submitting:
             await fetch_earlier_copies(self._http, self._nodes.current, delivery)
         return delivery.reports()
 
-    async def _attempt(self, url: str, delivery: Delivery, wait_s: float) -> bool:
+    async def _attempt(
+        self, url: str, delivery: Delivery, given: Sequence[Mapping[str, object]], wait_s: float
+    ) -> bool:
         """Sends one request to one node. Returns False if nothing more can be sent safely.
 
         Waits for pending commands that must not be repeated. If there is only one node, waits for all pending commands.
@@ -183,8 +187,12 @@ class Submitting:
         positions = delivery.to_send
         if not positions:
             return False
-        if not await self._pending.wait_at(url, wait_s):
-            return True
+        if self._pending.hold_up(url):
+            if not await self._pending.wait_at(url, wait_s):
+                return True
+            for position in () if delivery.is_in_doubt else positions:
+                if "valid_for_s" not in given[position]:  # The wait must not use up the default time limit.
+                    delivery.documents[position] = with_not_after(given[position], self._http.clock.now_ns())
         documents = [delivery.documents[position] for position in positions]
         try:
             answer_s = min(self._timeout_s, ANSWER_S)
@@ -315,7 +323,7 @@ class Delivery:
     __slots__ = ("_copies", "_in_doubt", "_pending", "_reports", "documents")
 
     def __init__(self, documents: Sequence[Mapping[str, object]]) -> None:
-        self.documents = documents
+        self.documents = list(documents)
         self._reports: list[Report | None] = [None] * len(documents)
         self._in_doubt: set[int] = set()
         self._pending: dict[int, Report] = {}

@@ -102,6 +102,14 @@ async def test_a_lost_order_holds_the_client_until_its_time_limit(leader, follow
     assert [one.client_order_id for one in leader.state.exchange.orders()] == ["urgent", "later"]
 
 
+async def test_the_wait_for_a_lost_order_does_not_use_up_the_default_time_limit(leader, follower, client):
+    leader.disconnect("n2")
+    await client.submit_once([new("lost", valid_for_s=60)])
+    follower.draining = True
+    asyncio.get_running_loop().call_later(1, leader.pass_time, 70 * 10**9)
+    assert (await client.submit(new("held")))["status"] == "accepted"
+
+
 async def test_without_keep_order_a_lost_order_holds_nothing(leader, follower):
     async with RaftbookClient(leader.config.url("n2"), keep_order=False) as client:
         leader.disconnect("n2")

@@ -71,6 +71,8 @@ async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str |
         if not is_rest:
             raise
         takes_turns = False
+    if not is_rest:
+        check_not_draining(service)
     caller.check_current()
     return caller.name if takes_turns else None
 
