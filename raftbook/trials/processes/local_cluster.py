@@ -49,8 +49,9 @@ LONGEST_ROUND_S: Final = 3.0
 LOG_TAIL_LINES: Final = 12
 LISTENING_PORTS: Final = range(20_000, 32_000)
 """Below those that systems choose for outgoing connections: from 32768 on Linux, from 49152 elsewhere."""
-_latest_ports: Final[deque[int]] = deque(maxlen=256)
-"""Those that this process has chosen last. Their nodes may not listen yet."""
+_MAX_CLAIMS: Final = 128
+_claims: Final[deque[int]] = deque()
+"""The descriptors of the UDP sockets that claim this process's latest ports. A new claim displaces the oldest."""
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
 """The cluster is new, so its founders need not listen for an older one."""
 
@@ -81,21 +82,26 @@ def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
     """Different loopback ports that are free now. Leaves out `besides`, which are chosen but not in use yet.
 
     Systems take the ports of outgoing connections from another range. So no connection takes the port of a node that is
-    down for a moment.
+    down for a moment. Nor does another caller, in any process: this process claims each port by holding the UDP port
+    of the same number.
     """
     ports: list[int] = []
     while len(ports) < count:
-        with socket.socket() as probe:
-            port = secrets.choice(LISTENING_PORTS)  # A caller may have seeded `random`.
+        port = secrets.choice(LISTENING_PORTS)  # A caller may have seeded `random`.
+        if port in ports or port in besides:
+            continue
+        with socket.socket(type=socket.SOCK_DGRAM) as claim, socket.socket() as probe:
             try:
+                claim.bind(("127.0.0.1", port))  # First, since the probe could disturb a node that binds just now.
                 probe.bind(("127.0.0.1", port))
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
                     raise
                 continue
-        if port not in ports and port not in besides and port not in _latest_ports:
-            ports.append(port)
-    _latest_ports.extend(ports)
+            _claims.append(claim.detach())
+        if len(_claims) > _MAX_CLAIMS:
+            socket.close(_claims.popleft())
+        ports.append(port)
     return ports
 
 
