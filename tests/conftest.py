@@ -15,7 +15,6 @@ from hypothesis import HealthCheck, settings
 
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.engine import is_compiled
-from raftbook.trials.processes import local_cluster
 from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
@@ -41,12 +40,6 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("raftbook")
-
-# Each worker has ports of its own: what one has chosen and a node does not listen at yet, another would take.
-# They are below those of the programs that tests start, such as the demo.
-MOST_WORKERS = 8
-worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
-local_cluster.LISTENING_PORTS = range(10_000, 20_000)[int(worker) % MOST_WORKERS :: MOST_WORKERS]
 
 prepare_histories()
 gc.disable()  # Until the tests are collected.
@@ -137,12 +130,11 @@ def nodes_in_memory():
 
 @pytest.fixture(scope="session")
 def order_flow_data() -> Path:
-    """The folder with the real order flow; a test that needs it skips where it is absent, and fails in CI."""
+    """The folder with the recorded markets. A test skips only if no folder is named and the usual one is absent."""
     named = os.environ.get("RAFTBOOK_TEST_DATA")
     folder = Path(named) if named else PROJECT_ROOT.parent / "shared" / "data"
-    if (folder / "AMZN_flow_5.csv.gz").is_file():
-        return folder
-    message = f"no order flow in {folder}: put it there, or name its folder in RAFTBOOK_TEST_DATA"
-    if named or os.environ.get("CI"):
-        pytest.fail(message)
-    pytest.skip(message)
+    if not named and not folder.exists():
+        pytest.skip("no recorded markets in ../shared/data or RAFTBOOK_TEST_DATA")  # The scripts in .ci look for this.
+    if not (folder / "AMZN_flow_5.csv.gz").is_file():
+        pytest.fail(f"{folder} lacks AMZN_flow_5.csv.gz: put it there, or name its folder in RAFTBOOK_TEST_DATA")
+    return folder
