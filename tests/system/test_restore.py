@@ -64,6 +64,7 @@ async def backed_up(cluster: SystemCluster) -> tuple[str, dict]:
             await client.submit(order(f"b{number}"))
         await client.submit(order("kept"))
         assert len(await client.fills(account="buy", at_least=client.log_index)) == 6
+    await cluster.wait_for_rest()  # If n3 has stalled, the client has moved on to another node.
     if cluster.config.limits == SHORT_LOG:
         await wait_for_log(cluster, "n3", "snapshot written")
     folder = str(cluster.folder / "backup")
@@ -102,6 +103,8 @@ async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machin
         cluster.kill("n1", "n2")
         cluster.wipe("n1")
         cluster.wipe("n2")
+        cluster.pause("n3")  # For longer than a handshake may take.
+        asyncio.get_running_loop().call_later(3.5, cluster.resume, "n3")
         refused = await run(cluster, *restore, node_id="n1")
         assert (refused.returncode, cluster.data_folder("n1").exists()) == (1, False)
         assert f"n3 at {cluster.config.node('n3').peer_address}" in refused.stderr

@@ -29,6 +29,8 @@ from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import ProtocolError
 
 _LIMITS: Final = TransportLimits()
+_ANSWER_S: Final = 10.0
+"""An address that accepts the connection has a process. A node that stalls must not be taken for one that is gone."""
 
 
 class Greeting(NamedTuple):
@@ -39,10 +41,11 @@ class Greeting(NamedTuple):
 
 
 def inquire(asker: Identity, peer: str, address: Address, tls: ssl.SSLContext | None) -> Greeting | None:
-    """None if no node answers there. Blocks for up to the time of a handshake at each step."""
+    """None if no node answers there. Blocks for up to `_ANSWER_S` at each step."""
     try:
         for version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
             with socket.create_connection(address, _LIMITS.handshake_timeout_s) as plain:
+                plain.settimeout(_ANSWER_S)
                 connection = plain if tls is None else tls.wrap_socket(plain, server_hostname=peer)
                 with connection:
                     greeting = _greet(connection, Hello(version, *asker, start=0, fresh=False, epoch=1))
