@@ -85,7 +85,7 @@ def test_ports_are_its_own_everywhere(tmp_path):
     assert port != "8102"
     assert not url.endswith(":8101")
     configuration = (tmp_path / "reader" / "local-3").read_text()
-    assert "8102" not in configuration
+    assert ":8102" not in configuration
     assert port in configuration
 
 

@@ -65,7 +65,8 @@ def test_a_requested_certificate_is_for_the_key_of_the_request_and_says_what_the
     assert certificates.key_fits(certificate, key)
     assert (certificates.common_name(certificate), certificates.hosts_of(certificate)) == ("n4", ["10.0.0.4"])
     assert certificates.is_signed_by(certificate, [authority.certificate])
-    changed = x509.load_pem_x509_csr(request).public_bytes(serialization.Encoding.DER)[:-1] + b"\0"
+    signed = x509.load_pem_x509_csr(request).public_bytes(serialization.Encoding.DER)
+    changed = signed[:-1] + bytes([signed[-1] ^ 1])
     weak = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     for unfit, reason in (
         (b"rubbish", "not a PKCS #10 request"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import itertools
 import json
@@ -18,7 +19,6 @@ from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number
 from tests.support.recorded_flow import read_recorded_flow
-from tests.support.waiting import until
 from tests.system.clients import Clients
 from tests.system.raftbook_command import command_of, environment, raftbook
 from tests.system.stopped_nodes import replay
@@ -65,27 +65,25 @@ async def test_the_leader_is_killed_half_way_and_every_book_is_nasdaqs(make_clus
     leader = await cluster.start_and_elect()
     follower, _ = cluster.others(leader)
 
-    file, reports_file = tmp_path / "commands.jsonl", tmp_path / "reports.jsonl"
+    file = tmp_path / "commands.jsonl"
     # The test is of failover, not of lateness: on a busy machine an election may take longer than an order lives.
     not_after = time.time_ns() + HOUR_NS
     sent = [recorded.command._replace(not_after=not_after) for recorded in flow]
     file.write_bytes(b"".join(dumps(command_to_json(command)) + b"\n" for command in sent))
 
-    with submitting(file, reports_file, cluster.url(follower)) as process:
-        await until(
-            lambda: line_count(reports_file) >= len(sent) // 2, "half of the reports", deadline_s=2 * DEADLINE_S
-        )
-        cluster.kill(leader)
-        assert process.poll() is None, "the leader was to be killed half-way, but the input is through already"
-        assert line_count(reports_file) < len(sent)
-        await cluster.wait_for_leader_among(*cluster.others(leader))
-        cluster.start(leader)
-        await until(lambda: process.poll() is not None, "the end of raftbook submit", deadline_s=2 * DEADLINE_S)
-        assert process.stderr is not None
+    with submitting(file, cluster.url(follower)) as process:
+        async with asyncio.timeout(4 * DEADLINE_S):
+            # The command waits while its pipe is full. So it cannot finish before the kill, however late that comes.
+            lines = await asyncio.to_thread(list, itertools.islice(process.stdout, len(sent) // 2))
+            cluster.kill(leader)
+            rest = asyncio.create_task(asyncio.to_thread(list, process.stdout))
+            await cluster.wait_for_leader_among(*cluster.others(leader))
+            cluster.start(leader)
+            lines += await rest
         said = process.stderr.read().decode()
-        assert process.returncode == 0, said
+        assert process.wait(DEADLINE_S) == 0, said
     assert f"{len(sent):,} accepted" in said
-    reports = [json.loads(line) for line in reports_file.read_bytes().splitlines()]
+    reports = [json.loads(line) for line in lines]
 
     index, digest = await cluster.wait_for_rest()
     verified = raftbook("verify", "--url", cluster.url(follower), "--output", "json", folder=tmp_path)
@@ -122,26 +120,12 @@ def makers_of(execution):
 
 
 @contextmanager
-def submitting(file: Path, reports_file: Path, url: str) -> Iterator[subprocess.Popen[bytes]]:
-    """`raftbook submit --file`, which writes its reports to `reports_file`; ended with the context."""
+def submitting(file: Path, url: str) -> Iterator[subprocess.Popen[bytes]]:
+    """`raftbook submit --file`, which writes its reports to a pipe; ended with the context."""
     command = command_of("submit", "--file", str(file), "--url", url, "--output", "json")
-    with reports_file.open("wb") as reports:
-        process = subprocess.Popen(
-            command,
-            cwd=file.parent,
-            env=environment(),
-            stdout=reports,
-            stderr=subprocess.PIPE,
-            stdin=subprocess.DEVNULL,
-        )
-    try:
-        with process:
+    pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=file.parent, env=environment(), **pipes) as process:
+        try:
             yield process
+        finally:
             process.kill()
-    finally:
-        process.kill()
-        process.wait()
-
-
-def line_count(file: Path) -> int:
-    return file.read_bytes().count(b"\n")

@@ -15,6 +15,7 @@ SECONDS = float(os.environ["SECONDS"])
 PATIENCE_S = 30.0
 """For an answer, whatever happens to the nodes."""
 
+random.seed(KEY)
 numbers = itertools.count(1)
 filled: dict[str, str] = {}
 """Client order id -> how much of the order traded, as it was told last."""

@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 
 import httpx
@@ -102,12 +102,17 @@ def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
         sandbox.reset()
         assert [(bot.prices(), bot.open_orders()) for bot in bots.values()] == [({"BTCUSDT": "60000.00000000"}, [])] * 3
 
-        # A reset that comes while the leader is being killed.
-        leader = block_until(lambda: bots["n1"].http.get("/v1/node").json()["leader"], deadline_s=DEADLINE_S)
-        follower = next(bot.http.base_url for node, bot in bots.items() if node != leader)
-        kill, reset = (HTTPConnection(follower.host, follower.port, timeout=120) for _ in range(2))
-        with closing(kill), closing(reset):
-            reset.connect()
+        # Resets that come while the leader is being killed. Any node may lead by then, so two are asked.
+        with ExitStack() as stack:
+            kill, *resets = connections = [
+                HTTPConnection(url.removeprefix("http://"), timeout=DEADLINE_S) for url in sandbox.urls
+            ]
+            for connection in connections:
+                stack.enter_context(closing(connection)).connect()
             kill.request("POST", "/sandbox/faults", '{"kind": "kill_leader", "seconds": 600}')
-            reset.request("POST", "/sandbox/reset")
-            assert (kill.getresponse().status, reset.getresponse().status) == (200, 200)
+            for reset in resets:
+                with suppress(ConnectionError):  # Its node is the killed one.
+                    reset.request("POST", "/sandbox/reset")
+            killed = json.load(kill.getresponse())["killed"]
+            for node, reset in zip(("n2", "n3"), resets, strict=True):
+                assert node == killed or reset.getresponse().status == 200

@@ -6,6 +6,7 @@ import errno
 import os
 import stat
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -213,7 +214,7 @@ def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
     fill(small_disk)
     with pytest.raises(StorageFullError):
         small_disk.append("log", b"only what must be written may use it")
-    data = os.urandom(MIB + MIB // 2)
+    data = Random(1).randbytes(MIB + MIB // 2)
     small_disk.append("log", data[:5000], may_use_reserve=True)
     assert small_disk.reserve_bytes() == 2 * MIB, "a step at a time"
     small_disk.append("log", data[5000:], may_use_reserve=True)
