@@ -81,6 +81,7 @@ def _seeded_virtual_loop() -> VirtualLoop:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    gc.set_threshold(20_000, 10, 10)  # Anew for each test, since some commands tune the collector.
     if _needs_sources(item):
         pytest.skip("it replaces or traces Python code; run `make interpreted` first")
 
@@ -100,9 +101,11 @@ def _needs_sources(item: pytest.Item) -> bool:
 
 
 def pytest_collection_finish() -> None:
-    """The garbage collector need not look again and again at thousands of tests, which stay until the end."""
+    """The garbage collector need not look again and again at thousands of tests, which stay until the end.
+
+    No test may call `gc.unfreeze`: each later collection would take half a second.
+    """
     gc.freeze()
-    gc.set_threshold(20_000)
     gc.enable()
 
 

@@ -115,6 +115,7 @@ def within(name: str, prefixes) -> bool:
     return any(name == prefix or name.startswith(prefix + ".") for prefix in prefixes)
 
 
+@cache
 def place_of(name: str) -> int:
     """A folder that only groups others has the place of the first of them."""
     places = [place for place, unit in enumerate(UNITS) if within(name, [unit]) or within(unit, [name])]
@@ -146,12 +147,14 @@ ENTRY_POINTS = {"raftbook": {"raftbook.client", "raftbook.sandbox.memory.exchang
 """These two import upwards, and only when they are asked to."""
 
 
-@pytest.mark.parametrize("module", MODULES, ids=[module.name for module in MODULES])
-def test_a_module_imports_only_from_its_own_folder_and_those_above(module):
-    if module.name in ENTRY_POINTS:
-        assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == ENTRY_POINTS[module.name]
-    else:
-        assert forbidden_imports(module.name, module.tree) == []
+def test_a_module_imports_only_from_its_own_folder_and_those_above():
+    wrong = []
+    for module in MODULES:
+        if module.name in ENTRY_POINTS:
+            assert {name for name in imports_of(module.tree) if within(name, PACKAGES)} == ENTRY_POINTS[module.name]
+        else:
+            wrong += [f"{module.name} imports {name}" for name in forbidden_imports(module.name, module.tree)]
+    assert wrong == []
 
 
 def own_imports() -> list[tuple[str, str]]:
@@ -322,9 +325,9 @@ ENGINE_MODULES = [
 ]
 
 
-@pytest.mark.parametrize("module", ENGINE_MODULES, ids=[module.name for module in ENGINE_MODULES])
-def test_the_engine_has_no_floats_and_no_order_that_could_differ(module):
-    assert inexact(module.tree) == []
+def test_the_engine_has_no_floats_and_no_order_that_could_differ():
+    assert ENGINE_MODULES
+    assert [f"{module.name}, {fault}" for module in ENGINE_MODULES for fault in inexact(module.tree)] == []
 
 
 @pytest.mark.parametrize(

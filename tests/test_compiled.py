@@ -17,6 +17,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 import hatch_build
 from raftbook.engine import is_compiled
+from tests.test_architecture import parse
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 SOURCES = hatch_build.sources(PROJECT_ROOT)
@@ -40,15 +41,15 @@ def test_a_mark_that_the_build_would_overlook_is_found():
     assert sorted(str(file.relative_to(PROJECT_ROOT)) for file in marked) == sorted(SOURCES)
 
 
-@pytest.mark.parametrize("source", SOURCES)
-def test_all_of_it_is_compiled_or_nothing_and_from_the_source_as_it_is(source):
-    module = importlib.import_module(source.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
-    if not is_compiled():
-        assert module.__file__ == str(PROJECT_ROOT / source)
-        return
-    assert Path(module.__file__).suffix == ".so"
-    newest = (PROJECT_ROOT / source).stat().st_mtime
-    assert newest <= compiled_at(), "its source was changed after `make compiled`: run it again, or `make interpreted`"
+def test_all_of_it_is_compiled_or_nothing_and_from_the_source_as_it_is():
+    for source in SOURCES:
+        module = importlib.import_module(source.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
+        if is_compiled():
+            assert Path(module.__file__).suffix == ".so"
+            changed_at = (PROJECT_ROOT / source).stat().st_mtime
+            assert changed_at <= compiled_at(), f"{source} has changed: run `make compiled` or `make interpreted`"
+        else:
+            assert module.__file__ == str(PROJECT_ROOT / source)
 
 
 def compiled_at():
@@ -56,23 +57,26 @@ def compiled_at():
     return library.stat().st_mtime
 
 
-@pytest.mark.parametrize("source", SOURCES)
-def test_no_generator_is_meant_to_be_lazy(source):
-    """mypyc makes a list of a generator expression, except where it knows the function that consumes it."""
-    tree = ast.parse((PROJECT_ROOT / source).read_text())
+def lines_of_lazy_generators(source):
+    nodes = [*ast.walk(parse(PROJECT_ROOT / source))]
     consumed = {
         id(call.args[0])
-        for call in ast.walk(tree)
+        for call in nodes
         if isinstance(call, ast.Call) and call.args
         if getattr(call.func, "id", getattr(call.func, "attr", None)) in CONSUMERS
     }
-    lazy = [node.lineno for node in ast.walk(tree) if isinstance(node, ast.GeneratorExp) and id(node) not in consumed]
+    return [node.lineno for node in nodes if isinstance(node, ast.GeneratorExp) and id(node) not in consumed]
+
+
+def test_no_generator_is_meant_to_be_lazy():
+    """mypyc makes a list of a generator expression, except where it knows the function that consumes it."""
+    lazy = [f"{source}:{line}" for source in SOURCES for line in lines_of_lazy_generators(source)]
     assert lazy == [], "write a function with yield, or a list"
 
 
 def test_no_compiled_class_inherits_from_plain_python():
     """mypyc compiles such a class without a word, and the process may crash when it frees an instance."""
-    trees = [ast.parse((PROJECT_ROOT / source).read_text()) for source in SOURCES]
+    trees = [parse(PROJECT_ROOT / source) for source in SOURCES]
     classes = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.ClassDef)]
     bases = {ast.unparse(base).partition("[")[0] for node in classes for base in node.bases}
     supported = {"Enum", "IntEnum", "StrEnum", "Exception", "NamedTuple", "Protocol", "Generic", "dict"}

@@ -83,15 +83,7 @@ async def text(reader) -> bytes:
             return payload
 
 
-@pytest.fixture
-def tuned():
-    thresholds = gc.get_threshold()
-    yield
-    gc.unfreeze()
-    gc.set_threshold(*thresholds)
-
-
-def test_what_has_outlived_two_looks_is_not_looked_at_again(tuned):
+def test_what_has_outlived_two_looks_is_not_looked_at_again():
     tune_garbage_collector()
     before = gc.get_stats()[2]["collections"]
     kept = [[number] for number in range(300_000)]
@@ -100,7 +92,7 @@ def test_what_has_outlived_two_looks_is_not_looked_at_again(tuned):
     assert len(kept) == 300_000
 
 
-def test_a_look_is_short_whatever_rests_in_the_book(tuned):
+def test_a_look_is_short_whatever_rests_in_the_book():
     """A hundred thousand orders more are told to the youngest and the middle-aged a few thousand objects at a time."""
     looked_at: list[int] = []
 
@@ -119,7 +111,7 @@ def test_a_look_is_short_whatever_rests_in_the_book(tuned):
     assert len(kept) == 100_000
 
 
-def test_the_young_stay_few_where_the_old_go_as_they_come(tuned):
+def test_the_young_stay_few_where_the_old_go_as_they_come():
     """As orders in a full book: Python itself counts what has come and not gone, and would wait until they are many."""
 
     def most_young(look) -> int:
@@ -139,7 +131,7 @@ def test_the_young_stay_few_where_the_old_go_as_they_come(tuned):
     assert most_young(RegularLooks().look) < 3 * YOUNG_OBJECTS
 
 
-def test_what_is_restored_is_never_looked_at(tuned):
+def test_what_is_restored_is_never_looked_at():
     tune_garbage_collector()
     looks = sum(stats["collections"] for stats in gc.get_stats())
     with contextlib.suppress(OSError), without_looks():

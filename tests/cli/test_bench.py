@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import gzip
 import json
 import multiprocessing
@@ -92,7 +91,7 @@ def bench(tmp_path, monkeypatch):
     monkeypatch.setattr(processes, "LocalCluster", PreparedCluster)
     # The load generators begin with their imports done too.
     monkeypatch.setattr(processes, "spawning", lambda: nullcontext(multiprocessing.get_context("forkserver")))
-    thresholds, announced = gc.get_threshold(), []
+    announced = []
     yield Bench(
         tmp_path,
         announced.append,
@@ -106,8 +105,6 @@ def bench(tmp_path, monkeypatch):
         turns=1,
         shortest_turn_s=0.4,
     )
-    gc.unfreeze()
-    gc.set_threshold(*thresholds)
     assert processes_of(tmp_path) == []
     assert announced
 

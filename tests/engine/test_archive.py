@@ -193,7 +193,6 @@ def test_archived_books_are_freed_without_the_garbage_collector():
         execute(exchange, 0)
         assert gc.collect() == 0
     finally:
-        gc.unfreeze()
         gc.enable()
 
 

@@ -216,7 +216,6 @@ def test_nothing_that_the_exchange_drops_is_part_of_a_cycle():
         assert gc.collect() == 0
     finally:
         gc.enable()
-        gc.unfreeze()
 
 
 @pytest.mark.campaign

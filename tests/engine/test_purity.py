@@ -64,9 +64,9 @@ def fault_of_import(module: str) -> str | None:
     return None
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.name)
-def test_the_source_is_pure(path: Path):
-    assert impurities(path.read_text()) == []
+def test_the_source_is_pure():
+    assert SOURCES
+    assert [f"{path}, {fault}" for path in SOURCES for fault in impurities(path.read_text())] == []
 
 
 @pytest.mark.parametrize(

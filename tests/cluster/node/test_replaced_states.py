@@ -46,5 +46,4 @@ def test_nothing_is_left_of_a_replaced_state(make):
         kinds = Counter(type(one) for one in gc.get_objects())
         assert [kind for kind in kinds if kind.__module__.startswith("raftbook.engine.s")] == []
     finally:
-        gc.unfreeze()
         gc.enable()
