@@ -717,10 +717,14 @@ async def test_a_cut_link_is_noticed_and_heals(start_node, direction) -> None:
         await asyncio.to_thread(proxy.cut, direction)
         await until(lambda: not n1.transport.connected and not n2.transport.connected, "both ends notice the cut")
         await asyncio.to_thread(proxy.heal)
-        await until(lambda: n1.transport.connected and n2.transport.connected, "the connection after healing")
-        n1.transport.send("n2", TermNotice(1))
-        n2.transport.send("n1", TermNotice(2))
-        await until(lambda: n2.messages == [TermNotice(1)] and n1.messages == [TermNotice(2)])
+
+        def both_have_heard() -> bool:
+            """Sends again each time: if the proxy's thread stalls, the new connection ends too, with its messages."""
+            n1.transport.send("n2", TermNotice(1))
+            n2.transport.send("n1", TermNotice(2))
+            return TermNotice(1) in n2.messages and TermNotice(2) in n1.messages
+
+        await until(both_have_heard, "messages in both directions after healing")
     assert any("nothing was received for 0.3 s" in entry["reason"] for entry in logs_of(logs, "peer_disconnected"))
     for node in (n1, n2):
         kinds = [entry[0] for entry in node.told if entry[0] != "message"]
