@@ -23,6 +23,8 @@ ALWAYS_AT_WORK = {
     "cluster/node/pulse.py",
     "cluster/node/handover_keeper.py",
     "cluster/node/own_record.py",
+    "cluster/node/replaced_states.py",
+    "basics/jobs.py",
     "basics/garbage_collector.py",
     "cluster/node/snapshots.py",
     "security/logs.py",
@@ -76,5 +78,5 @@ async def test_the_path_of_an_order_is_the_documented_one(tmp_path):
 
     by_all, by_any = set.intersection(*passed), set.union(*passed)
     unnamed = sorted(by_all - ALWAYS_AT_WORK - WITH_A_FAST_DISK - named_files())
-    assert unnamed == [], "the page does not name these files"
+    assert not unnamed, f"the page does not name {unnamed}"
     assert sorted(named_files() - by_any) == [], "an order does not pass these files"

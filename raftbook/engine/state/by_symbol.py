@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, KeysView, Mapping
-from typing import Any, TypeVar
+from typing import TypeVar, overload
 
 _T = TypeVar("_T")
+_Default = TypeVar("_Default")
 
 
 class BySymbol(Mapping[str, _T]):
@@ -24,7 +25,11 @@ class BySymbol(Mapping[str, _T]):
             raise KeyError(symbol)
         return found
 
-    def get(self, symbol: str, default: Any = None) -> Any:
+    @overload
+    def get(self, symbol: str, /) -> _T | None: ...
+    @overload
+    def get(self, symbol: str, /, default: _T | _Default) -> _T | _Default: ...
+    def get(self, symbol: str, default: object = None) -> object:
         return self._find(symbol) if symbol in self._symbols else default
 
     def __contains__(self, symbol: object) -> bool:
