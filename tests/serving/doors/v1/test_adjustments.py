@@ -31,7 +31,7 @@ def amounts(rows):
 
 @pytest.fixture
 def books_keep_no_trades(monkeypatch):
-    monkeypatch.setattr(trade_terms, "kept_trade", lambda *_: None)
+    monkeypatch.setattr(trade_terms, "kept_trade", lambda *_, **__: None)
 
 
 async def test_the_node_adds_the_terms_at_every_way_in_and_takes_none_from_a_client(market, client):
