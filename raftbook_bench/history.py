@@ -10,7 +10,7 @@ from random import Random
 from typing import Final
 
 from raftbook.records.history.items import ACCEPTED
-from raftbook.records.history.questions import Find, FindCandles, FindDays, FindEnds, Question
+from raftbook.records.history.questions import Find, FindCandles, FindDays, FindEnds, Query
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE, TRANSFERRED
@@ -54,7 +54,7 @@ def trades(count: int, pause_ns: int = PAUSE_NS) -> Iterator[list[bytes]]:
             items = []
 
 
-def questions(count: int, pause_ns: int = PAUSE_NS) -> dict[str, Question]:
+def questions(count: int, pause_ns: int = PAUSE_NS) -> dict[str, Query]:
     middle, end = START_NS + count // 2 * pause_ns, START_NS + count * pause_ns
     account = (ACCOUNT,)
     return {
@@ -115,7 +115,7 @@ def _fill(store: Store, parts: Iterator[list[bytes]], announce: Callable[[str], 
     return took_s
 
 
-def _time_s(store: Store, question: Question) -> float:
+def _time_s(store: Store, question: Query) -> float:
     """Processor time. The file was just written, so it is in memory if it fits."""
     began_at = time.process_time()
     with closing(store.connect()) as reader:

@@ -24,6 +24,7 @@ from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.lone_writes import DISTRUST_S
 from raftbook.cluster.member.releases import BEFORE_LEVELS
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.submissions import Submissions
 from raftbook.cluster.replication.network.binding import successor_of
@@ -88,18 +89,18 @@ class _Cluster(dict[str, "MemoryNode"]):
 
     def run(self) -> None:
         """Until no node has anything to do."""
-        while self.calls or any(node._step_scheduled for node in self.values()):
+        while self.calls or any(node.loop.is_step_scheduled for node in self.values()):
             while self.calls:
                 self.calls.popleft()()
             for node in self.values():
-                node._scheduled_step()
+                node.loop._scheduled_step()
 
 
 class InlineWorker:
     """Writes the log on the loop, unless it is held."""
 
-    def __init__(self, later: Callable[[Callable[[], None]], object]) -> None:
-        self._later = later
+    def __init__(self, later: Callable[[Callable[[], None]], object], clock: Callable[[], float]) -> None:
+        self._later, self._clock = later, clock
         self.held: list[Callable[[], None]] | None = None
 
     def start(self, _on_failure) -> None:
@@ -114,13 +115,22 @@ class InlineWorker:
     def tell(self, call: Callable[[], None]) -> None:
         self._later(call)
 
+    def timed(self, work: Callable[[], None]) -> float:
+        began_at = self._clock()
+        work()
+        return self._clock() - began_at
+
+    def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
+        then(self.timed(work))
+
     def stop(self) -> None:
         pass
 
 
 class _Transport:
-    def __init__(self, cluster: _Cluster, node_id: str) -> None:
-        self._cluster, self._node_id = cluster, node_id
+    def __init__(self, cluster: _Cluster, node: MemoryNode) -> None:
+        self._cluster, self._node_id = cluster, node.node_id
+        self.expect_flush = node.before_step
         self.connected: tuple[str, ...] = ()
         self.foreign: dict[str, str] = {}
         self.kept_out = self.foreign
@@ -133,9 +143,6 @@ class _Transport:
 
     def send_many(self, peers, message) -> tuple[str, ...]:
         return tuple(peer for peer in peers if self.send(peer, message))
-
-    def expect_flush(self) -> None:
-        pass
 
     def flush(self) -> None:
         pass
@@ -183,25 +190,29 @@ class MemoryNode(NodeService):
         self.joined.set()
         self.is_awaited = False
         self._now = 0.0
-        self._worker = InlineWorker(cluster.later)
+        self._worker = InlineWorker(cluster.later, lambda: self._now)
         self._misses_entries = False
         self._said_stale_since: int | None = None
-        super().__init__(
-            config,
-            node_id,
-            StorageFolder(self.disk, config.cluster.name, node_id, START_TIME),
-            on_failure=halts.append,
-            random_source=random.Random(1),
+        host = Host(
+            halt=halts.append,
+            random=random.Random(1),
             clock=lambda: self._now,
             wall_clock_ns=cluster.wall_clock_ns,
             log_worker=self._worker,
             new_history=DirectHistory,
+        )
+        use_clock(host.clock)
+        settings = member_settings(config)
+        super().__init__(
+            config,
+            node_id,
+            StorageFolder(self.disk, config.cluster.name, node_id, START_TIME),
+            lambda _: _Transport(cluster, self),
+            host,
+            # A notice that waits for the clock would never leave.
+            settings=settings._replace(raft=settings.raft._replace(notice_wait_s=0.0)),
             new_submissions=partial(_Submissions, self),
         )
-        use_clock(self.clock)
-        settings = member_settings(config)
-        # A notice that waits for the clock would never leave.
-        self.attach(_Transport(cluster, node_id), settings._replace(raft=settings.raft._replace(notice_wait_s=0.0)))
         cluster[node_id] = self
         if _cluster is None:
             with capture_logs():
@@ -223,7 +234,7 @@ class MemoryNode(NodeService):
         if not is_upgraded:
             self._member.releases["old"] = BEFORE_LEVELS
         for node in cluster.values():
-            while not node._member.raft.as_voter.is_trusted:
+            while not node._member.raft.is_trusted:
                 node.wait(raft.election_timeout_min_s)
         self.wait(raft.election_timeout_max_s)
         self._member.releases.pop("old", None)
@@ -233,8 +244,8 @@ class MemoryNode(NodeService):
     def wait(self, duration_s: float) -> None:
         """The monotonic clock of this node moves on: for its elections and its rate limits."""
         self._now += duration_s
-        self._timers.stalls.timer_came(self._now, self._now)  # The loop has not stood still.
-        self._step()
+        self.loop.timers.stalls.timer_came(self._now, self._now)  # The loop has not stood still.
+        self.loop.step()
         self.cluster_nodes.run()
 
     def _tell_key(self) -> None:
@@ -245,7 +256,7 @@ class MemoryNode(NodeService):
         for node in self.cluster_nodes.values():
             node._own_record.tell_addresses()
             NodeService._tell_key(node)
-            node._schedule_step()
+            node.loop.schedule_step()
             self.cluster_nodes.run()
 
     def lose_key(self) -> None:
@@ -257,15 +268,14 @@ class MemoryNode(NodeService):
     def _exchange_reports(self) -> None:
         for node in self.cluster_nodes.values():
             node._member.report()
-            node._schedule_step()
+            node.loop.schedule_step()
         self.cluster_nodes.run()
 
     # PySyncObj has one clock for the whole process. tests/conftest.py gives it the real one back.
 
-    def _step(self) -> None:
+    def before_step(self) -> None:
         use_clock(self.clock)
         self._hear_clocks()
-        super()._step()
 
     def on_message(self, peer: str, message) -> None:
         use_clock(self.clock)
@@ -286,7 +296,7 @@ class MemoryNode(NodeService):
     def execute(self, *commands: Command) -> None:
         """They are executed when this returns."""
         self._member.submit(commands)
-        self._schedule_step()
+        self.loop.schedule_step()
         self.cluster_nodes.run()
         if self._member.proposer.lacks_founders:
             self._exchange_reports()
@@ -322,7 +332,7 @@ class MemoryNode(NodeService):
 
     def fill_disk(self, *, free_bytes: int = 0) -> None:
         self.disk.capacity_bytes = self.disk.used_bytes() + free_bytes
-        self._writer.measure()
+        self.loop.writer.measure()
         self.cluster_nodes.run()
 
     def pass_time(self, duration_ns: int) -> None:
@@ -341,9 +351,9 @@ class MemoryNode(NodeService):
     def connect(self) -> None:
         """To all other nodes."""
         for other in self.cluster_nodes.values():
-            if other is not self and other.node_id not in self._transport.connected:
+            if other is not self and other.node_id not in self.transport.connected:
                 for one, peer in ((self, other), (other, self)):
-                    one._transport.connected = tuple(sorted((*one._transport.connected, peer.node_id)))
+                    one.transport.connected = tuple(sorted((*one.transport.connected, peer.node_id)))
                 for one, peer in ((self, other), (other, self)):
                     name = self.config.cluster.name
                     hello = Hello(PROTOCOL_VERSION, name, peer.node_id, peer._folder.start, peer.is_fresh(), 1)
@@ -353,7 +363,7 @@ class MemoryNode(NodeService):
         """These nodes lose all their connections."""
         self.cluster_nodes.run()
         for node in self.cluster_nodes.values():
-            transport = node._transport
+            transport = node.transport
             lost = [peer for peer in transport.connected if peer in peers or node.node_id in peers]
             transport.connected = tuple(peer for peer in transport.connected if peer not in lost)
             for peer in lost:

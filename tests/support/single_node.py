@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 from raftbook.cluster.config.cluster import (
@@ -17,8 +18,9 @@ from raftbook.cluster.config.cluster import (
     RaftConfig,
 )
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
-from raftbook.cluster.replication.network.transport import TcpPeerTransport
+from raftbook.serving.process.node import transport_of
 from raftbook.trials.processes.local_cluster import free_ports
 
 if TYPE_CHECKING:
@@ -47,21 +49,9 @@ async def single_node(data_dir: Path, *, keep_days: int = 0, **limits: int) -> A
     config = Config(cluster=cluster, nodes=(node,), limits=all_limits, history=history, raft=_FAST_ELECTIONS)
     failures: list[BaseException] = []
     folder = StorageFolder.open(config.node_folder("n1"), "test", "n1", "os")
-    service = NodeService(config, "n1", folder, on_failure=failures.append, random_source=random.Random(1))
-    transport = TcpPeerTransport(
-        node_id="n1",
-        cluster="test",
-        start=folder.start,
-        listen_address=node.peer,
-        peers={},
-        fresh=service.is_fresh,
-        notice=service.notice,
-        on_connected=service.on_connected,
-        on_disconnected=service.on_disconnected,
-        on_message=service.on_message,
-    )
-    service.attach(transport)
-    await transport.start()
+    host = Host(halt=failures.append, random=random.Random(1))
+    service = NodeService(config, "n1", folder, partial(transport_of, folder=folder, listener=None), host)
+    await service.transport.start()
     service.start()
     try:
         async with asyncio.timeout(60):
@@ -70,6 +60,6 @@ async def single_node(data_dir: Path, *, keep_days: int = 0, **limits: int) -> A
         yield service
     finally:
         await service.stop()
-        await transport.stop()
+        await service.transport.stop()
         folder.close()
     assert not failures, failures

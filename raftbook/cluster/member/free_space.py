@@ -35,7 +35,7 @@ class FreeSpace:
         self.has_space = True
         """This member has. Before the first figures, it is taken to have some."""
         self._full_peers: set[str] = set()
-        self._learners: set[str] = set()
+        self._recovering: set[str] = set()
         """Those whose space helps nobody: what they acknowledge does not count."""
 
     @property
@@ -61,7 +61,7 @@ class FreeSpace:
 
     def told(self, peer: str, *, storage_full: bool, is_voter: bool) -> None:
         """What a peer reports of itself, which holds until it says otherwise. Before its first report it has space."""
-        for peers, belongs in ((self._full_peers, storage_full), (self._learners, not is_voter)):
+        for peers, belongs in ((self._full_peers, storage_full), (self._recovering, not is_voter)):
             if belongs:
                 peers.add(peer)
             else:
@@ -93,7 +93,7 @@ class FreeSpace:
 
     def _majority_lacks_space(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> bool:
         """A majority can be reached, but none that has space."""
-        counted = [peer for peer in connected if peer in voters and peer not in self._learners]
+        counted = [peer for peer in connected if peer in voters and peer not in self._recovering]
         flags = [peer not in self._full_peers for peer in counted]
         if is_voter:
             flags.append(self.has_space)

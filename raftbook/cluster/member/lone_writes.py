@@ -70,7 +70,7 @@ class LoneWrites:
         """The batch of `take_batch` is on disk. What waited for it is sent."""
         self._wal.mark_durable(batch)
         self.note_sync(batch.size_bytes, took_s)
-        self._raft.as_voter.stood_still(took_s)
+        self._raft.stood_still(took_s)
         self._raft.synced()
 
     def note_sync(self, size_bytes: int, took_s: float) -> None:

@@ -10,11 +10,11 @@ Whoever drives it
 - writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
 - writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
   any other member before `step`, so that it confirms new entries before it executes earlier ones;
-- prepares the `installation` of `raft.as_follower`, where there is one, and calls its `install`;
+- prepares the `installation` of `raft`, where there is one, and calls its `install`;
 - writes a snapshot when `snapshot_due` asks for one, adopts it when `may_adopt` allows, and compacts the log up to
   where `snapshot_written` says.
 
-Production does so from one asyncio loop (`NodeService`), the simulator from its own clock.
+`NodeService` and its `NodeLoop` do so, in production and in the simulator.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ from raftbook.cluster.replication.network.messages import (
     VoteRequest,
     WallClock,
 )
-from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
+from raftbook.cluster.replication.ordered_log import RECOVERING, LogStatus, StateReplica
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.sequencer import Sequencer
 from raftbook.cluster.replication.storage.storage_space import StorageFigures
@@ -169,6 +169,7 @@ class Member:
             random_source=random_source,
             settings=settings.raft,
             applied_index=folder.state.index,
+            agreed_indexes=self._digests.agreed,
         )
         self.proposer = Proposer(
             node_id,
@@ -186,7 +187,6 @@ class Member:
             self._agreed_clock_ns,
             random_source,
         )
-        self.raft.as_follower.agreed_indexes = self._digests.agreed
         self.lone_writes = LoneWrites(folder.wal, self.raft, self.space, clock, settings.raft, settings.zeros_bytes)
 
     # How it stands.
@@ -231,7 +231,7 @@ class Member:
     def is_ready(self) -> bool:
         """There is a leader, and this member has applied what it had committed a moment ago."""
         if self.raft.leads:
-            return self.raft.as_leader.ready_to_propose and not self.proposer.is_founding
+            return self.raft.ready_to_propose and not self.proposer.is_founding
         committed_index = self._leaders_commit_index
         return committed_index is not None and self.raft.applied_index + READY_LAG_ENTRIES >= committed_index
 
@@ -280,7 +280,7 @@ class Member:
 
     def measured(self, figures: StorageFigures) -> bool:
         """How much space the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
-        changed = self.space.measured(figures, self.raft.as_follower.lacks_space_bytes)
+        changed = self.space.measured(figures, self.raft.lacks_space_bytes)
         if changed:
             self._transport.send_many(self._transport.connected, self.own_report())
         return changed
@@ -342,7 +342,7 @@ class Member:
         """Raises MajorityNeededError if the voters that stay could not go on without this one."""
         reports = {peer: self.heard[peer].report for peer in self._transport.connected if peer in self.heard}
         reports[self._node_id] = self.own_report()
-        working = [node for node, report in reports.items() if report.role != "learner" and not report.storage_full]
+        working = [node for node, report in reports.items() if report.role != RECOVERING and not report.storage_full]
         voters = self.raft.voters
         staying = tuple(
             [
@@ -360,7 +360,7 @@ class Member:
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
         """See `submit`. `origin` may be the intake's `batch_origin`."""
-        self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.as_voter.is_voter)
+        self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.is_voter)
         return self.intake.submit(commands, origin)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -400,14 +400,11 @@ class Member:
         self.identity.check(peer)
         # By the very type: the messages have a metaclass for which `isinstance` asks around.
         if type(message) is NodeReport:
-            if message.role not in ("observer", "learner") or message.last_index > self._folder.journal.last_index:
+            if message.role not in ("observer", RECOVERING) or message.last_index > self._folder.journal.last_index:
                 self._check_known(peer)
             self.heard[peer] = HeardReport(message, self._clock())
-            self.space.told(peer, storage_full=message.storage_full, is_voter=message.role != "learner")
-            if message.storage_full:
-                self.raft.as_leader.pause(peer)
-            else:
-                self.raft.as_leader.resume(peer)
+            self.space.told(peer, storage_full=message.storage_full, is_voter=message.role != RECOVERING)
+            self.raft.set_paused(peer, is_paused=message.storage_full)
             if message.leader is not None and not message.storage_full:  # Otherwise it cannot log off its connections.
                 self._lost_connections.heard(peer)
             self._digests.claimed(peer, Claim(message.digest_index, message.digest))
@@ -432,7 +429,7 @@ class Member:
         if type(message) is VoteRequest and not identity.may_vote_for(peer):
             return
         brings_entries = type(message) in (AppendEntries, SnapshotChunk)
-        is_installing = self.raft.as_follower.installation is not None
+        is_installing = self.raft.installation is not None
         if brings_entries and not identity.may_follow(peer, is_installing=is_installing):
             return
         try:
@@ -461,7 +458,7 @@ class Member:
         copy, and leads a second cluster.
         """
         nodes = self.state.exchange.nodes
-        if len(self.raft.voters) == 1 and self.raft.as_leader.ready_to_propose and nodes and peer not in nodes:
+        if len(self.raft.voters) == 1 and self.raft.ready_to_propose and nodes and peer not in nodes:
             raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
 
     def halts(self, error: Exception) -> None:
@@ -502,12 +499,12 @@ class Member:
             due_at = min(due_at, self._gossip.due_at)
         return min(due_at, self.proposer.due_at)
 
-    def hand_over(self) -> bool:
+    def transfer_leadership(self) -> bool:
         """Begin to give leadership away, if this member has it, if possible to one with space on its disk.
 
-        See `LeaderSide.hand_over`.
+        See `LeaderSide.transfer_leadership`.
         """
-        return self.raft.as_leader.hand_over(among=self.proposer.voters_with_space or None)
+        return self.raft.transfer_leadership(among=self.proposer.voters_with_space or None)
 
     def report(self) -> None:
         """Tell the peers how this member stands.
@@ -523,15 +520,15 @@ class Member:
         self._highest_agreed_index = max(self._highest_agreed_index, self.agreed_index)
         self._check_membership()
         reports = [self.heard[peer].report for peer in self._transport.connected if peer in self.heard]
-        self.proposer.review(has_learners=any(report.role == "learner" for report in reports))
+        self.proposer.review(has_recovering=any(report.role == RECOVERING for report in reports))
         if self.raft.leads and self.storage_full and self.proposer.voters_with_space:
-            self.raft.as_leader.hand_over(among=self.proposer.voters_with_space)
+            self.raft.transfer_leadership(among=self.proposer.voters_with_space)
         self._log_off_lost_connections()
 
     # What it does then.
 
     def _log_off_lost_connections(self) -> None:
-        if not self.raft.as_leader.ready_to_propose:
+        if not self.raft.ready_to_propose:
             self._lost_connections.follow()
             return
         exchange = self.state.exchange

@@ -93,17 +93,17 @@ class Proposer:
         expiry, archiving = exchange.next_expiry, exchange.next_archiving
         return expiry if archiving is None or (expiry is not None and expiry < archiving) else archiving
 
-    def review(self, *, has_learners: bool) -> None:
+    def review(self, *, has_recovering: bool) -> None:
         """Proposes what the nodes of the cluster need. Call it with each report."""
         self._change_voters()
-        self._help_learners(has_learners)
+        self._help_recovering(has_recovering)
         if self.lacks_founders and self._may_propose:
             # Every leader proposes the same dots until it has applied them, so they are executed once.
             self._propose_configuration(self._settings.founders)
 
     @property
     def _may_propose(self) -> bool:
-        is_ready = self._raft.as_leader.ready_to_propose
+        is_ready = self._raft.ready_to_propose
         return is_ready and self._space.may_propose(self._transport.connected, self._raft.voters)
 
     def order_submissions(self) -> None:
@@ -123,12 +123,12 @@ class Proposer:
             ):
                 entered_at = [run.origin.rpartition(".")[0] for run in runs]
                 entry = encode_entry(self._agreed_clock_ns(), runs, is_divisible=exchange.feature_level >= WORK_LEVEL)
-                self._raft.as_leader.propose(entry, entered_at)
+                self._raft.propose(entry, entered_at)
             next_work = self._next_work
             if next_work is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_work) <= 0:
                 # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
                 # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
-                self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), []))
+                self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _wait_for_empty_entry_s(self, next_work: int) -> float:
         """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
@@ -165,7 +165,7 @@ class Proposer:
         """A recovered cluster has its id already."""
         if self._replica.state.index >= self._founding_index:
             cluster_id = self._identity.cluster_id or self._replica.state.cluster_id or new_cluster_id(self._random)
-            self._founding_index = self._raft.as_leader.propose_cluster_id(cluster_id)
+            self._founding_index = self._raft.propose_cluster_id(cluster_id)
 
     @property
     def lacks_founders(self) -> bool:
@@ -176,13 +176,13 @@ class Proposer:
     def _propose_configuration(self, commands: tuple[bytes, ...]) -> int:
         first_sequence = self._replica.state.exchange.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
         run = RawRun(CONFIGURATION_ORIGIN, first_sequence, commands)
-        return self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), [run]))
+        return self._raft.propose(encode_entry(self._agreed_clock_ns(), [run]))
 
-    def _help_learners(self, has_learners: bool) -> None:
-        is_needed = self.next_voters.needs_entry or has_learners
+    def _help_recovering(self, has_recovering: bool) -> None:
+        is_needed = self.next_voters.needs_entry or has_recovering
         if is_needed and self._may_propose and self._raft.in_flight == 0:
             # An entry that is committed without a node's help is what lets it vote.
-            self._raft.as_leader.propose(encode_entry(self._agreed_clock_ns(), []))
+            self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _change_voters(self) -> None:
         """A leader brings the voters in line with the nodes in the log, one at a time (see membership.py)."""
@@ -192,17 +192,17 @@ class Proposer:
             self._raft.electorate.observers = nodes
         self.next_voters = VoterStep()
         voters, wanted = self._raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
-        if not wanted or not self._may_propose or not self._raft.as_leader.may_propose_voters:
+        if not wanted or not self._may_propose or not self._raft.may_propose_voters:
             return
         if self._folder.journal.newest_list.voters is None and any(node not in voters for node in nodes):
             # A node that joins need not know all founders.
-            self._raft.as_leader.propose_voters(voters)
+            self._raft.propose_voters(voters)
             return
-        self.next_voters = step = next_step(self._node_id, voters, wanted, self._raft.as_leader.followers())
+        self.next_voters = step = next_step(self._node_id, voters, wanted, self._raft.followers())
         if step.voters is not None:
-            self._raft.as_leader.propose_voters(step.voters)
-        elif step.hands_over:
-            self._raft.as_leader.hand_over(among=[peer for peer in self.voters_with_space if peer in wanted])
+            self._raft.propose_voters(step.voters)
+        elif step.transfers_leadership:
+            self._raft.transfer_leadership(among=[peer for peer in self.voters_with_space if peer in wanted])
 
     @property
     def voters_with_space(self) -> list[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import secrets
 from base64 import b64decode, b64encode
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -20,10 +21,10 @@ _NEW_NAME: Final = f"{SIGNING_KEY_NAME}.new"
 _MOST_BYTES: Final = 256
 
 
-def signer_of(disk: Disk, node_id: str) -> Signer:
+def signer_of(disk: Disk, node_id: str, secret_bytes: Callable[[int], bytes] = secrets.token_bytes) -> Signer:
     """Returns the node's signer, and makes its key if the folder has none. Raises StorageError."""
     if SIGNING_KEY_NAME not in disk.names():
-        _write(disk, _line(node_id, secrets.token_bytes(KEY_BYTES)))
+        _write(disk, _line(node_id, secret_bytes(KEY_BYTES)))
     return Signer(node_id, _read(disk, node_id))
 
 

@@ -42,9 +42,9 @@ class LeadershipLog:
         if leader == self._leader:
             return
         if self._leader == self._node_id:
-            is_in_order = raft.as_leader.is_handing_over or leader is not None
+            is_in_order = raft.is_transferring or leader is not None
             tell = _log.info if is_in_order else _log.warning
-            tell("this node leads no longer", term=raft.term, reason=raft.as_leader.resignation)
+            tell("this node leads no longer", term=raft.term, reason=raft.resignation)
         self._leader = leader
         if leader is not None:
             _log.info("new leader", leader=leader, before=self._last_leader, term=raft.term)

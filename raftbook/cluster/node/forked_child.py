@@ -10,7 +10,7 @@ import os
 import signal
 import warnings
 from collections.abc import Callable, Iterable
-from typing import Final, NoReturn
+from typing import Final, NoReturn, Protocol
 
 from structlog import get_logger
 
@@ -54,6 +54,36 @@ class Outcome:
         """As `how_it_ended`, with the cause."""
         cause = self._shared[:].rstrip(b"\0").decode(errors="replace")
         return how_it_ended(code) + (cause and f": {cause}")
+
+
+class Child(Protocol):
+    process_id: int
+
+    def poll(self) -> int | None:
+        """The exit code, once it has ended. Never waits."""
+
+    def kill(self) -> None: ...
+    def describe(self, code: int) -> str: ...
+
+
+Encode = Callable[[], Callable[[], None]]
+"""Reads the state as it was at the fork, and returns the function that writes the result."""
+Fork = Callable[[Encode], Child]
+
+
+class ForkedWriter(Outcome):
+    """A real Child. Raises as `fork_child` does."""
+
+    def __init__(self, encode: Encode) -> None:
+        super().__init__()
+        self.process_id = fork_child(lambda: self.record(lambda: encode()()))
+
+    def poll(self) -> int | None:
+        ended, status = os.waitpid(self.process_id, os.WNOHANG)
+        return os.waitstatus_to_exitcode(status) if ended else None
+
+    def kill(self) -> None:
+        os.kill(self.process_id, signal.SIGKILL)
 
 
 def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:

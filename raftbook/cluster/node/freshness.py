@@ -69,7 +69,7 @@ def latest_confirmation(member: Member, now: float) -> Confirmation | None:
     if not raft.leads:
         leaders = heard.get(raft.leader) if raft.leader is not None else None
         return None if leaders is None else Confirmation(leaders.at, leaders.report.commit_index)
-    if not (raft.as_leader.ready_to_propose or raft.as_leader.is_handing_over):
+    if not (raft.ready_to_propose or raft.is_transferring):
         return None  # It has yet to apply what earlier leaders committed.
     peers_needed = len(raft.voters) // 2
     heard_at = sorted([heard[voter].at for voter in raft.voters if voter in heard], reverse=True)[:peers_needed]

@@ -25,7 +25,7 @@ from raftbook.basics.jobs import Job, Jobs
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import look_up_terms
-from raftbook.records.history.questions import Items, Question
+from raftbook.records.history.questions import Items, Query
 from raftbook.records.history.worker.confirmation import witnesses_in
 from raftbook.records.history.worker.messages import (
     AgreedTime,
@@ -87,6 +87,12 @@ class Process(Protocol):
     def wait(self) -> int: ...
 
 
+class Writer(Protocol):
+    def write(self, data: bytes) -> None: ...
+    def write_eof(self) -> None: ...
+    def is_closing(self) -> bool: ...
+
+
 class HistoryKeeper:
     """It hears what a ReplicaObserver does. All methods belong to the node's loop."""
 
@@ -98,12 +104,13 @@ class HistoryKeeper:
         jobs: Jobs,
     ) -> None:
         """`agreed_time` returns the cluster's time in nanoseconds, or None while the node cannot know it."""
+        self._loop = asyncio.get_running_loop()
         self._settings = settings
         self._state = state
         self._jobs = jobs
         self._agreed_time = agreed_time
         self._time_timer: asyncio.TimerHandle | None = None
-        self._on_missing: Callable[[Missing], None]
+        self._on_missing: Callable[[Missing], None] = lambda _missing: None
         self._index = self._told_index = state().index
         # Since the last message:
         self._results: list[EntryResult] = []
@@ -114,7 +121,7 @@ class HistoryKeeper:
         """Messages that the process has not confirmed, with the log index of each."""
         self._waiting_bytes = 0
         self._asked: dict[int, tuple[bytes, asyncio.Future[msgspec.Raw]]] = {}
-        self._questions = 0
+        self._queries = 0
         self._synced_index = 0
         self._found: Found | None = None
         """What the file had when the process began, until the log has come as far."""
@@ -134,7 +141,7 @@ class HistoryKeeper:
         self._last_cause = ""
         self._exit_code = 0
         self._process: Process | None = None
-        self._writer: asyncio.StreamWriter | None = None
+        self._writer: Writer | None = None
         self._running: asyncio.Task[None] | None = None
         self._is_stopping = False
         self._is_first_process = True
@@ -144,7 +151,7 @@ class HistoryKeeper:
     def start(self, on_missing: Callable[[Missing], None]) -> None:
         """`on_missing` is to look for what other nodes have, and to call `supply`."""
         self._on_missing = on_missing
-        self._running = asyncio.get_running_loop().create_task(self._run(), name="history")
+        self._running = self._loop.create_task(self._run(), name="history")
 
     async def stop(self) -> None:
         """Returns when the process has kept what was told, and has ended."""
@@ -185,7 +192,7 @@ class HistoryKeeper:
         if self._size_bytes > _SEND_BYTES:
             self._tell()
         elif self._timer is None and self._results:
-            self._timer = asyncio.get_running_loop().call_later(_SEND_S, self._tell)
+            self._timer = self._loop.call_later(_SEND_S, self._tell)
 
     def restored(self) -> None:
         """A snapshot has replaced the state: what led to it is missing."""
@@ -225,7 +232,7 @@ class HistoryKeeper:
         if time is not None:
             self._write(frame(AgreedTime(time)))
         pause_s = _AWAIT_TIME_S if time is None else _TELL_TIME_S
-        self._time_timer = asyncio.get_running_loop().call_later(pause_s, self._tell_time)
+        self._time_timer = self._loop.call_later(pause_s, self._tell_time)
 
     def _compare(self, found: Found) -> None:
         """The file may be from another life of this node, such as one before a backup was restored."""
@@ -244,18 +251,18 @@ class HistoryKeeper:
             witnesses = [] if needs_none else heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
             self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
 
-    # Questions.
+    # Queries.
 
-    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
+    async def ask(self, query: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
         """The answer, which is of this `kind`. It is that of all that is applied now.
 
         Raises NotReadyError if the history does not know all of that, or not in time. The search ends then, and also
         if the caller is canceled.
         """
         self._tell()
-        self._questions += 1
-        number, message = self._questions, frame(Ask(self._questions, question))
-        answer: asyncio.Future[msgspec.Raw] = asyncio.get_running_loop().create_future()
+        self._queries += 1
+        number, message = self._queries, frame(Ask(self._queries, query))
+        answer: asyncio.Future[msgspec.Raw] = self._loop.create_future()
         self._asked[number] = message, answer
         self._write(message)
         try:
@@ -275,7 +282,7 @@ class HistoryKeeper:
         The node can then start from that snapshot, and nothing is missing in the history. If the history is in
         trouble, the log does not wait for it for long.
         """
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         if self._synced_index >= index:
             return True
         if self._snapshot_waits is None or self._snapshot_waits[0] != index:
@@ -342,37 +349,45 @@ class HistoryKeeper:
                     writer.write(frame(look_up_terms(symbols, exchange.instruments, exchange.assets)))
 
     async def _serve(self) -> None:
-        """Start the process, and hear what it says until it ends."""
+        """Run one process. The simulator replaces this method."""
         own, other = socket.socketpair()
         own_terms, other_terms = socket.socketpair()
         with other:
             socket.send_fds(own, [b"\0"], [other_terms.fileno()])
             self._process = self._start_process(other)
         telling = asyncio.create_task(self._tell_terms(own_terms), name="history terms")
+        writer = None
         try:
-            reader, self._writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
+            reader, writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
+            await self._talk(reader, writer)
+        finally:
+            other_terms.close()  # Not earlier: macOS loses a socket that is closed while it is being passed.
+            telling.cancel()
+            telling.add_done_callback(lambda _: own_terms.close())
+            (writer or own).close()
+            self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
+            self._exit_code = self._process.wait()
+
+    async def _talk(self, reader: asyncio.StreamReader, writer: Writer) -> None:
+        """Send a new process all that is unconfirmed, and hear what it says until it ends."""
+        self._writer = writer
+        try:
             for _, told in self._waiting:
-                self._writer.write(told)
+                writer.write(told)
             self._tell(is_due=True)  # So that the process sees if its file lacks anything.
             if self._settings.keep_days:
                 self._tell_time()
             for asked, _ in self._asked.values():
-                self._writer.write(asked)
+                writer.write(asked)
             frames = Frames()
             while data := await reader.read(_READ_BYTES):
                 for body in frames.feed(data):
                     self._hear(decode_from_history(body))
         finally:
-            other_terms.close()  # Not earlier: macOS loses a socket that is closed while it is being passed.
-            telling.cancel()
-            telling.add_done_callback(lambda _: own_terms.close())
             if self._time_timer is not None:
                 self._time_timer.cancel()
-            (self._writer or own).close()
             self._writer = self._found = None
             self._has_asked_to_sync = False
-            self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
-            self._exit_code = self._process.wait()
 
     def _hear(self, message: FromHistory) -> None:
         if isinstance(message, Answered):

@@ -6,7 +6,7 @@ import asyncio
 import os
 import socket
 import subprocess
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Final
@@ -97,21 +97,27 @@ class LogReplay:
                 command = (*module_command("raftbook.cluster.offline.history_pages"), self._folder)
                 process = subprocess.Popen(command, stdin=other.fileno(), env=with_import_path(dict(os.environ)))  # noqa: ASYNC220, S603 (it is quick; it runs our own module)
             try:
-                while True:
-                    try:
-                        missing = await asyncio.wait_for(self._asked.get(), _IDLE_S)
-                    except TimeoutError:
-                        return ""
-                    page = await asyncio.wait_for(_answer_to(missing, reader, writer), _PAGE_S)
-                    if not isinstance(page, Items):
-                        break
-                    self.complete_from = max(self.complete_from, page.complete_from)
-                    self._jobs.succeeded(Job.HISTORY_REPLAY)
-                    on_page(missing, page)
+                cause = await self._talk(lambda missing: _answer_to(missing, reader, writer), on_page)
             finally:
                 process.kill()
                 code = await asyncio.to_thread(process.wait)
-        return page or f"its process {how_it_ended(code)}"
+        return "" if cause is None else cause or f"its process {how_it_ended(code)}"
+
+    async def _talk(
+        self, answer_to: Callable[[Missing], Awaitable[Items | str]], on_page: Callable[[Missing, Items], None]
+    ) -> str | None:
+        """Returns the first answer that is not a page, or None if nothing more is asked."""
+        while True:
+            try:
+                missing = await asyncio.wait_for(self._asked.get(), _IDLE_S)
+            except TimeoutError:
+                return None
+            page = await asyncio.wait_for(answer_to(missing), _PAGE_S)
+            if not isinstance(page, Items):
+                return page
+            self.complete_from = max(self.complete_from, page.complete_from)
+            self._jobs.succeeded(Job.HISTORY_REPLAY)
+            on_page(missing, page)
 
 
 async def _answer_to(missing: Missing, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Items | str:

@@ -60,6 +60,15 @@ class Worker(Protocol):
     def tell(self, call: Callable[[], None]) -> None:
         """For the work: the loop calls `call` later."""
 
+    def timed(self, work: Callable[[], None]) -> float:
+        """For the work: calls a part of it, and returns the seconds that this took."""
+
+    def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
+        """The loop itself does `work`, and then calls `then` with the seconds, before any other callback.
+
+        In virtual time this returns at once. So all that must follow the work belongs into `then`.
+        """
+
     def stop(self) -> None:
         """Returns when all work is done."""
 
@@ -77,6 +86,14 @@ class WorkerThread:
 
     def tell(self, call: Callable[[], None]) -> None:
         self._told.put(call)
+
+    def timed(self, work: Callable[[], None]) -> float:
+        began_at = time.monotonic()
+        work()
+        return time.monotonic() - began_at
+
+    def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
+        then(self.timed(work))
 
     def stop(self) -> None:
         self._work.put(sys.exit)
@@ -121,9 +138,8 @@ class LogWriter:
     on_written: Callable[[Batch, float], None] = lambda _batch, _took_s: None
     on_worked: Callable[[float], None] = lambda _took_s: None
     worker: Worker = field(default_factory=WorkerThread)
-    clock: Callable[[], float] = time.monotonic
     is_busy: bool = False
-    """The thread has work."""
+    """The thread has work, or the loop writes."""
     _has_started: bool = False
     _calls: list[Callable[[], None]] = field(default_factory=list)
     _idle: asyncio.Future[None] | None = None
@@ -135,23 +151,26 @@ class LogWriter:
             return
         if self._calls:
             # First, since under load there is always a batch; it comes once a snapshot, and costs as much as one batch.
-            self._hand_over(partial(self._do, self._calls.pop(0)))
+            self._give(partial(self._do, self._calls.pop(0)))
             return
         batch = self.wal.take_batch()
         if batch is not None:
-            self._hand_over(partial(self._write, batch))
+            self._give(partial(self._write, batch))
         elif self._idle is not None and not self._idle.done():
             self._idle.set_result(None)
 
-    def write_here(self, batch: Batch) -> float:
-        """Blocks the loop until the batch is on disk, and returns the seconds that this took. Calls nobody back."""
+    def write_here(self, batch: Batch, then: Callable[[Batch, float], None]) -> None:
+        """Blocks the loop until the batch is on disk. Then it calls only `then`, with the seconds that this took."""
         assert not self.is_busy
-        began_at = self.clock()
-        self.wal.write_unmarked(batch)
-        took_s = self.clock() - began_at
-        if self.watch.is_outdated(self.wal.size_bytes):
-            self.measure()
-        return took_s
+        self.is_busy = True
+
+        def written(took_s: float) -> None:
+            self.is_busy = False
+            if self.watch.is_outdated(self.wal.size_bytes):
+                self.measure()
+            then(batch, took_s)
+
+        self.worker.block(lambda: self.wal.write_unmarked(batch), written)
 
     def compact(self, index: int) -> None:
         """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
@@ -172,7 +191,7 @@ class LogWriter:
         if self.is_busy:
             self.watch.is_due = True
         else:
-            self._hand_over(partial(self._do, lambda: None))
+            self._give(partial(self._do, lambda: None))
 
     async def close(self) -> None:
         """Write what waits, then end the thread."""
@@ -186,7 +205,7 @@ class LogWriter:
         self.kick()
         await self._idle
 
-    def _hand_over(self, work: Callable[[], None]) -> None:
+    def _give(self, work: Callable[[], None]) -> None:
         self.is_busy = True
         if not self._has_started:
             self._has_started = True
@@ -211,14 +230,11 @@ class LogWriter:
     # In the thread.
 
     def _write(self, batch: Batch) -> None:
-        began_at = self.clock()
-        self.wal.write_batch(batch)
-        took_s, log_bytes = self.clock() - began_at, self.wal.size_bytes
+        took_s = self.worker.timed(lambda: self.wal.write_batch(batch))
+        log_bytes = self.wal.size_bytes
         figures = self.watch.measure(log_bytes) if self.watch.is_outdated(log_bytes) else None
         self.worker.tell(partial(self._written, batch, took_s, figures))
 
     def _do(self, work: Callable[[], None]) -> None:
-        began_at = self.clock()
-        work()
-        took_s = self.clock() - began_at
+        took_s = self.worker.timed(work)
         self.worker.tell(partial(self._done, took_s, self.watch.measure(self.wal.size_bytes)))

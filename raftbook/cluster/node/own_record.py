@@ -42,7 +42,7 @@ class OwnRecord:
             self._tells_addresses_at = min(self._tells_addresses_at, self._clock() + TELL_AGAIN_S)
         if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
             return
-        if not member.is_ready or member.raft.is_behind or not member.raft.as_voter.is_trusted:
+        if not member.is_ready or member.raft.is_behind or not member.raft.is_trusted:
             return
         if (record.peer_address, record.api_address) == (own.peer_address, own.api_address):
             self._tells_addresses_at = float("inf")

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks
+from raftbook.basics.garbage_collector import LOOK_INTERVAL_S
 
 BEATS_AFTER_WORK: Final = 2
 """Enough for the garbage collector to scan the young objects once more, and those that survived a scan."""
@@ -27,11 +27,14 @@ class Pulse:
     """
 
     def __init__(
-        self, on_beat: Callable[[], None], later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
+        self,
+        on_beat: Callable[[], None],
+        collect_garbage: Callable[[], None],
+        later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
     ) -> None:
         self._on_beat = on_beat
         self._later = later
-        self._looks = RegularLooks()
+        self._collect_garbage = collect_garbage
         self._beats_left = 0
         self._timer: asyncio.TimerHandle | None = None
 
@@ -46,7 +49,7 @@ class Pulse:
         self._beats_left -= 1
         if self._beats_left > 0:
             self._timer = self._later(LOOK_INTERVAL_S, self._beat)
-        self._looks.look()
+        self._collect_garbage()
         self._on_beat()
 
     def stop(self) -> None:

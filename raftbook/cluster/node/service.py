@@ -1,22 +1,11 @@
 # Compiled with mypyc.
-"""A node put together: its member, the parts around it (cluster/README.md), and the loop that drives them.
-
-One asyncio loop runs all of it, and `_step` is its heartbeat: whenever something arrived, was synced or is due, the
-Raft node ticks, the leader packs what waits into entries (any other node sends it on to the leader), and the log
-writer gets what there is to write. Steps are coalesced: many messages in one turn of the loop make one step.
-
-An idle node sleeps until the member has something due. Only while it works does it look at itself every few
-milliseconds (pulse.py).
-"""
+"""A node put together: its member, the parts around it (cluster/README.md), and the loop that drives them."""
 
 from __future__ import annotations
 
 import asyncio
-import random
-import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from functools import partial
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from mypy_extensions import mypyc_attr
@@ -46,19 +35,17 @@ from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S, Freshness, late
 from raftbook.cluster.node.handover_keeper import HandoverKeeper
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.history_supply import HistorySupply
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
-from raftbook.cluster.node.log_replay import LogReplay
-from raftbook.cluster.node.log_writer import LogWriter, Worker, WorkerThread
+from raftbook.cluster.node.loop import NodeLoop
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
 from raftbook.cluster.node.peer_signatures import PeerSignatures
-from raftbook.cluster.node.pulse import Pulse, milliseconds
-from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
+from raftbook.cluster.node.pulse import milliseconds
 from raftbook.cluster.node.status import NodeStatus
 from raftbook.cluster.node.submissions import Submissions
-from raftbook.cluster.node.timers import POLL_S, Timers
+from raftbook.cluster.node.timers import POLL_S
 from raftbook.cluster.replication.network.messages import (
-    AppendReply,
     ClusterNotice,
     HandoverNotice,
     Hello,
@@ -70,17 +57,9 @@ from raftbook.cluster.replication.network.messages import (
     PeerNetwork,
     SigningReply,
     SigningRequest,
-    SnapshotChunk,
 )
-from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
-from raftbook.cluster.replication.storage.write_ahead_log import Batch
-from raftbook.errors import (
-    LogConflictError,
-    NotReadyError,
-    SnapshotError,
-    StateDivergedError,
-    StorageError,
-)
+from raftbook.cluster.replication.ordered_log import StateReplica
+from raftbook.errors import LogConflictError, NotReadyError, SnapshotError, StateDivergedError
 from raftbook.notary.handovers import Handover
 from raftbook.records.feed import Feed
 from raftbook.records.history.extent import Span
@@ -96,6 +75,10 @@ REPORTS_A_MEASUREMENT: Final = 4
 """The disk is measured with every fourth report, besides whenever much was written."""
 REPORTS_UNTIL_ADDED: Final = 20
 """If a node has heard nothing of its cluster by its report of this number, after 5 s, it says what may help."""
+TRANSFER_S: Final = 2.0
+"""A node that stops waits so long for another leader, while it still serves clients."""
+SETTLE_S: Final = 3.0
+"""A node that stops gives up its pending commands if none is executed for so long."""
 STATE_DIGEST_TIMEOUT_S: Final = 60.0
 FIND_LEADER_S: Final = 2.0
 """For a node that has just started, until it takes orders that wait until there is one."""
@@ -110,145 +93,84 @@ class NodeService:
         config: Config,
         node_id: str,
         folder: StorageFolder,
+        new_transport: Callable[[NodeService], PeerNetwork],
+        host: Host,
         *,
-        on_failure: Callable[[BaseException], None],
-        random_source: random.Random,
-        clock: Callable[[], float] = time.monotonic,
-        wall_clock_ns: Callable[[], int] = time.time_ns,
-        on_long_work: Callable[[], None] | None = None,
-        log_worker: Worker | None = None,
-        new_history: Callable[..., HistoryKeeper] = HistoryKeeper,
+        settings: MemberSettings | None = None,
         new_submissions: Callable[..., Submissions] = Submissions,
+        wrap_replica: Callable[[StateReplica], StateReplica] = lambda replica: replica,
     ) -> None:
-        """`clock` gives monotonic seconds. It is not the loop's, because that of uvloop has only milliseconds."""
+        """`new_transport` may read `config` and `node_id`, and bind callbacks. `settings` replace those of `config`."""
+        settings = settings or member_settings(config)
         self.config = config
         self.node_id = node_id
-        self.signer = signer_of(folder.disk, node_id)
+        self.signer = signer_of(folder.disk, node_id, host.secret_bytes)
         self.draining = False
         self.tls: NodeTls | None = None
-        self.clock = clock
-        self.jobs = Jobs(clock)
-        self._new_history = new_history
-        self._new_submissions = new_submissions
-        self._wall_clock_ns = wall_clock_ns
-        self._random = random_source
-        self._on_failure = on_failure
-        self._on_long_work = on_long_work
+        self.clock = clock = host.clock
+        self.jobs = jobs = Jobs(clock)
+        self._host = host
         self._folder = folder
         self._measurements = Measurements()
-        self._disk_watch = DiskWatch(folder.disk, config.limits.storage_reserve_bytes)
-        self._writer = LogWriter(
-            folder.wal,
-            watch=self._disk_watch,
-            on_synced=self._synced,
-            on_measured=self._measured,
-            on_written=self._written,
-            on_worked=self._worked,
-            on_failure=on_failure,
-            worker=log_worker or WorkerThread(),
-            clock=clock,
-        )
         self._digesting = asyncio.Lock()
         self._leadership_log = LeadershipLog(node_id)
         self._clock_log = ClockLog()
+        self._difference_log = DifferenceLog(jobs)
         self._started_at = float("inf")
-        self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else config.raft.founding_wait_s)
+        self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else settings.raft.founding_wait_s)
         self._has_joined = False
-        self._difference_log = DifferenceLog(self.jobs)
-        self._step_scheduled = False
         self._reporting: asyncio.TimerHandle | None = None
         self._reports = 0
-        self._timers: Timers
-        self._pulse: Pulse
-        self.cluster: ClusterView
-        self.submissions: Submissions
-        self._transport: PeerNetwork
-        self._member: Member
-        self._own_record: OwnRecord
-        self._handover_keeper: HandoverKeeper
-        self.peer_signatures: PeerSignatures
-        self._feed_keeper: FeedKeeper
-        self.history: HistoryKeeper
-        self._log_replay: LogReplay
-        self._history_supply: HistorySupply
-        self._snapshots: NodeSnapshots
-        self._freshness: Freshness
-        self._beside_the_log: Mapping[type, Callable[..., None]]
-        """Who takes the messages that are not for the member."""
-
-    def attach(self, transport: PeerNetwork, settings: MemberSettings | None = None) -> None:
-        """Connect the node to its peers; before `start`. `settings` replace those of the configuration."""
-        self._transport = transport
-        self._loop = asyncio.get_running_loop()
-        self._timers = Timers(self.clock, self._step, self.config.raft.election_timeout_min_s)
-        self._pulse = Pulse(self._on_beat, self._timers.later)
-        kept_nodes = KeptNodes.read(self._folder.disk)
-        self._member = Member(
-            node_id=self.node_id,
-            members=founders_of(self.config, kept_nodes.newest(self._folder.state)),
-            folder=self._folder,
+        self.transport = transport = new_transport(self)
+        kept_nodes = KeptNodes.read(folder.disk)
+        self._member = member = Member(
+            node_id=node_id,
+            members=founders_of(config, kept_nodes.newest(folder.state)),
+            folder=folder,
             transport=transport,
             observer=self,
-            clock=self.clock,
-            wall_clock_ns=self._wall_clock_ns,
-            random_source=self._random,
-            settings=settings or member_settings(self.config),
+            clock=clock,
+            wall_clock_ns=host.wall_clock_ns,
+            random_source=host.random,
+            settings=settings,
+            wrap_replica=wrap_replica,
+        )
+        history = HistorySettings(
+            folder=folder.disk.path(HISTORY_FOLDER),
+            is_durable=config.cluster.durability == "fsync",
+            most_bytes=config.history.max_bytes,
+            room_bytes=2 * settings.storage_margin_bytes,
+            keep_days=config.history.keep_days,
+        )
+        # Until it is ready, a node may know no clock but its own.
+        self.history: HistoryKeeper = host.new_history(
+            history, lambda: member.state, lambda: self.log_time_now if self.ready else None, jobs
+        )
+        self.loop = loop = NodeLoop(
+            member, folder, transport, host, settings, jobs, self._measurements, self.history.has_synced, self._on_step
         )
         self.cluster = ClusterView(
-            config=self.config,
-            node_id=self.node_id,
-            folder=self._folder,
+            config=config,
+            node_id=node_id,
+            folder=folder,
             kept_nodes=kept_nodes,
-            member=self._member,
+            member=member,
             transport=transport,
-            clock=self.clock,
-            on_disk_thread=self._writer.call,
+            clock=clock,
+            on_disk_thread=loop.writer.call,
         )
-        self.submissions = self._new_submissions(
-            self.config, self._member, self.cluster, self._measurements, self.clock, self._on_taken
-        )
-        self._own_record = OwnRecord(self._member, self.config.node(self.node_id), self.clock, self.jobs)
-        self._handover_keeper = HandoverKeeper(
-            self.signer, self._folder, transport, self._member.state, self._writer.call, self.jobs
-        )
+        self.submissions = new_submissions(config, member, self.cluster, self._measurements, clock, loop.on_taken)
+        self._own_record = OwnRecord(member, config.node(node_id), clock, jobs)
+        self._handover_keeper = HandoverKeeper(self.signer, folder, transport, member.state, loop.writer.call, jobs)
         self.peer_signatures = PeerSignatures(transport.send)
         self._feed_keeper = FeedKeeper(
-            lambda: self._member.state, events_kept=self.config.limits.feed_events_kept, run=self._run_guarded
+            lambda: member.state, events_kept=config.limits.feed_events_kept, run=loop.run_guarded
         )
-        self._remember_recent()
-        history = HistorySettings(
-            folder=self._folder.disk.path(HISTORY_FOLDER),
-            is_durable=self.config.cluster.durability == "fsync",
-            most_bytes=self.config.history.max_bytes,
-            room_bytes=2 * self.config.limits.storage_reserve_bytes,
-            keep_days=self.config.history.keep_days,
-        )
-        self.history = self._new_history(
-            history,
-            lambda: self._member.state,
-            # Until it is ready, a node may know no clock but its own.
-            lambda: self.log_time_now if self.ready else None,
-            self.jobs,
-        )
-        self._log_replay = LogReplay(self._folder.disk.path(""), self._held_entries, self.jobs, self.clock)
+        self._log_replay = host.new_replay(folder.disk.path(""), self._held_entries, jobs, clock)
         self._history_supply = HistorySupply(
-            self.history,
-            transport,
-            lambda: self.cluster.nodes.peers,
-            lambda: self._member.state,
-            self.clock,
-            self._log_replay,
+            self.history, transport, lambda: self.cluster.nodes.peers, lambda: member.state, clock, self._log_replay
         )
-        self._snapshots = NodeSnapshots(
-            self._member,
-            SnapshotWriter(self._folder.snapshots),
-            self._writer,
-            self.history.has_synced,
-            self._timers.stalls,
-            self._run,
-            self.jobs,
-        )
-        self._beside_the_log = {
+        self._beside_the_log: Mapping[type, Callable[..., None]] = {
             HistoryRequest: self._history_supply.requested,
             HistoryPage: self._history_supply.answered,
             SigningRequest: self.peer_signatures.requested,
@@ -256,10 +178,10 @@ class NodeService:
             HandoverNotice: self._handover_keeper.told,
             KeyNotice: self._handover_keeper.told,
         }
-        stale_after_s = max(LEAST_STALE_AFTER_S, 2 * self.config.raft.fallback_timeout_s)
-        self._freshness = Freshness(stale_after_s, self._member.state.exchange.time or self._wall_clock_ns())
-        # Before anybody can submit anything. From now on the log writer's thread measures.
-        self._measured(self._disk_watch.measure(self._folder.wal.size_bytes))
+        """The handlers of the messages that are not for the member."""
+        stale_after_s = max(LEAST_STALE_AFTER_S, 2 * settings.raft.fallback_timeout_s)
+        self._freshness = Freshness(stale_after_s, member.state.exchange.time or host.wall_clock_ns())
+        self._remember_recent()
 
     def _held_entries(self) -> Span:
         status = self._member.status
@@ -282,20 +204,30 @@ class NodeService:
     def start(self) -> None:
         self._started_at = self.clock()
         self.history.start(self._history_supply.missing)
-        self._step()
+        self.loop.step()
         self._report()
 
-    async def hand_over(self, *, timeout_s: float) -> None:
-        """Prepare to leave, so that nobody notices: give leadership away. Clients are still served.
-
-        Returns when another node leads, or nobody could, or after `timeout_s`.
-        """
+    async def shut_down(
+        self, close_doors: Callable[[], Awaitable[None]], *, snapshot_s: float, is_urgent: Callable[[], bool]
+    ) -> None:
+        """Stop cleanly, with the transport. The last snapshot is given up `snapshot_s` from now, or if `is_urgent`."""
         self.draining = True
-        deadline = self.clock() + timeout_s
+        snapshot_by = self.clock() + snapshot_s
+        await self._transfer_leadership()
+        await close_doors()
+        await self.submissions.settle(timeout_s=SETTLE_S)
+        if await self.leave_snapshot(timeout_s=snapshot_by - self.clock(), is_urgent=is_urgent):
+            await self._transfer_leadership()  # It may have been elected meanwhile.
+        await self.stop()
+        await self.transport.stop()
+
+    async def _transfer_leadership(self) -> None:
+        """Returns when another node leads, or none could, or after TRANSFER_S."""
+        deadline = self.clock() + TRANSFER_S
         while self.clock() < deadline:
-            is_handing_over = self._member.hand_over() or self._member.raft.as_leader.is_handing_over
-            self._schedule_step()
-            if not is_handing_over:
+            is_transferring = self._member.transfer_leadership() or self._member.raft.is_transferring
+            self.loop.schedule_step()
+            if not is_transferring:
                 return
             await asyncio.sleep(POLL_S)
 
@@ -322,32 +254,30 @@ class NodeService:
 
         _log.info("node writes a snapshot before it stops; a second signal skips that", index=index)
         try:
-            await self._snapshots.leave(point, self._encode_recent, why_not)
+            await self.loop.snapshots.leave(point, self._encode_recent, why_not)
         except StateDivergedError as error:
-            self._fail(error)
+            self.loop.fail(error)
         return True
 
     async def stop(self) -> None:
-        """End the timers and write what waits. The transport is stopped by its owner."""
-        self._timers.stop()
+        """End the timers and write what waits. The transport goes on."""
+        self.loop.stop()
         if self._reporting is not None:
             self._reporting.cancel()
-        self._pulse.stop()
-        self._snapshots.stop()
         self.peer_signatures.stop()
         await self._log_replay.stop()
         await self.history.stop()
         self.cluster.keep_nodes()
         self._handover_keeper.store()
         self._folder.wal.record_commit()
-        await self._writer.close()
+        await self.loop.writer.close()
 
     # What the desk asks for.
 
     @property
     def state(self) -> StateMachine:
         # Whoever asks may be about to read a large book, and the loop stands still as long.
-        self._pulse.work()
+        self.loop.pulse.work()
         return self._member.state
 
     @property
@@ -398,11 +328,11 @@ class NodeService:
     @property
     def stood_still_s(self) -> float:
         """See `StallMeter.stood_still_s`."""
-        return self._timers.stalls.stood_still_s(self.clock())
+        return self.loop.timers.stalls.stood_still_s(self.clock())
 
     def _review_freshness(self) -> None:
         now, applied_index = self.clock(), self._member.raft.applied_index
-        self._freshness.review(latest_confirmation(self._member, now), applied_index, now, self._wall_clock_ns())
+        self._freshness.review(latest_confirmation(self._member, now), applied_index, now, self._host.wall_clock_ns())
 
     @property
     def ready(self) -> bool:
@@ -452,19 +382,19 @@ class NodeService:
 
     def status(self) -> NodeStatus:
         figures = self._member.space.figures
-        assert figures is not None, "measured in `attach`"
+        assert figures is not None, "the loop has measured"
         return NodeStatus(
             node_id=self.node_id,
             cluster=self.config.cluster.name,
             **self._member.status._asdict(),
             digest=self.state.chain_digest.hex(),
             intake_items=len(self._member.intake),
-            connected_peers=self._transport.connected,
+            connected_peers=self.transport.connected,
             ready=self.ready,
             draining=self.draining,
             storage_full=self._member.storage_full,
             storage_free_bytes=figures.free_bytes,
-            longest_stall_ms=milliseconds(self._timers.stalls.longest_s),
+            longest_stall_ms=milliseconds(self.loop.timers.stalls.longest_s),
             clock_ahead_s=round(self._member.clocks_ahead_s[self.node_id], 3),
             log_time_ahead_s=round(self._member.log_time_ahead_s, 3),
             history_fault=self.history.fault,
@@ -479,7 +409,7 @@ class NodeService:
         figures = NodeFigures(
             status=self.status(),
             in_flight=self._member.raft.in_flight if self._member.raft.leads else 0,
-            snapshot_s=self._snapshots.writer.took_s,
+            snapshot_s=self.loop.snapshots.writer.took_s,
             history_used_ratio=self.history.used_ratio,
             differing_peers=len({difference.peer for difference in self._member.differences}),
             submissions_executed=sum(exchange.watermarks.values()),
@@ -513,8 +443,7 @@ class NodeService:
         """Nothing needs to be prepared."""
 
     def still_executing(self) -> None:
-        if self._on_long_work is not None:
-            self._on_long_work()
+        self._host.on_long_work()
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
         self.submissions.restored(watermarks)
@@ -537,12 +466,12 @@ class NodeService:
         self._history_supply.connected(peer, hello)
         self._handover_keeper.connected(peer, hello)
         self.peer_signatures.connected(peer, hello)
-        self._schedule_step()
+        self.loop.schedule_step()
 
     def on_disconnected(self, peer: str) -> None:
         self._member.disconnected(peer)
         self.peer_signatures.disconnected(peer)
-        self._schedule_step()
+        self.loop.schedule_step()
 
     def on_message(self, peer: str, message: Message) -> None:
         """Raises ProtocolError where the connection is to be closed."""
@@ -550,121 +479,32 @@ class NodeService:
         if take is not None:
             take(peer, message)
             return
-        was_trusted = type(message) is LogReminder and self._member.raft.as_voter.is_trusted
+        was_trusted = type(message) is LogReminder and self._member.raft.is_trusted
         try:
             self._member.received(peer, message)
         except (StateDivergedError, LogConflictError) as error:
-            self._fail(error)
-        if was_trusted and not self._member.raft.as_voter.is_trusted:
+            self.loop.fail(error)
+        if was_trusted and not self._member.raft.is_trusted:
             _log.warning(
                 "this node runs from an old copy of its folder, so it has no vote until it has caught up",
                 seen_by=peer,
                 last_index=self._folder.journal.last_index,
             )
-        if type(message) is SnapshotChunk:
-            self._pulse.work()
-        # Of the acknowledgements of an entry, only the one that makes a majority leads to anything.
-        if type(message) is not AppendReply or self._member.raft.awaits_tick:
-            self._schedule_step()
+        self.loop.on_received(message)
 
-    # The loop's work.
+    # Regular work.
 
-    def _schedule_step(self) -> None:
-        if not self._step_scheduled and not self._timers.is_stopped:
-            self._step_scheduled = True
-            self._loop.call_soon(self._scheduled_step)
-
-    def _scheduled_step(self) -> None:
-        # Another one may have come before, and left nothing to do.
-        if self._step_scheduled:
-            self._step()
-
-    def _written(self, batch: Batch, took_s: float) -> None:
-        self._measurements.sync_s.observe(took_s)
-        self._member.lone_writes.note_sync(batch.size_bytes, took_s)
-        if self._member.lone_writes.needs_zeros():
-            self._write_zeros()
-
-    def _worked(self, took_s: float) -> None:
-        self._member.lone_writes.note_work(took_s)
-
-    def _write_zeros(self) -> None:
-        self._writer.call(partial(self._folder.wal.write_zeros, self._member.lone_writes.zeros_bytes))
-
-    def _synced(self) -> None:
-        """What waited for the disk is on its way in this very turn: on every node, an order waits for it."""
-        self._pulse.work()
-        self._run_guarded(self._member.raft.synced)
-        self._step()
-
-    def _step(self) -> None:
-        self._step_scheduled = False
-        if self._timers.is_stopped:
-            return
-        member, raft = self._member, self._member.raft
-        try:
-            self._transport.expect_flush()
-            if not raft.leads and self._write_lone_batch():
-                self._transport.flush()
-            is_more_to_do = member.step()
-            # Before anybody writes: the loop would stand still, or would have to wait for the interpreter.
-            self._transport.flush()
-            if raft.leads and self._write_lone_batch():
-                is_more_to_do = is_more_to_do or raft.awaits_tick
-            else:
-                self._writer.kick()
-            self._leadership_log.observe(raft)
-            if self._reports < REPORTS_UNTIL_ADDED:
-                self._tell_key()  # A new node does not wait for its next report: it should sign as soon as it is ready.
-            if is_more_to_do:
-                self._schedule_step()
-            self._timers.wake_by(member.due_at)
-        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
-            self._fail(error)
-
-    def _write_lone_batch(self) -> bool:
-        """Write what waits here on the loop, if the member says so; True if it is on disk then."""
-        lone_writes = self._member.lone_writes
-        batch = None if self._writer.is_busy else lone_writes.take_batch()
-        if batch is None:
-            return False
-        self._pulse.work()
-        took_s = self._writer.write_here(batch)
-        lone_writes.written_by_loop(batch, took_s)
-        self._measurements.sync_s.observe(took_s)
-        if lone_writes.needs_zeros():
-            self._write_zeros()
-        return True
-
-    def _on_taken(self) -> None:
-        self._pulse.work()
-        self._schedule_step()
-
-    def _run(self, action: Callable[[], None]) -> None:
-        self._pulse.work()
-        self._run_guarded(action)
-        self._schedule_step()
-
-    def _run_guarded(self, action: Callable[[], None]) -> None:
-        try:
-            action()
-        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
-            self._fail(error)
-
-    def _on_beat(self) -> None:
-        if self._member.lone_writes.needs_mark():
-            self._writer.mark()
-        self._snapshots.tell()
-        if self._snapshots.replaced.free_some():
-            self._pulse.work()
-        self._run_guarded(self._snapshots.install_if_due)
+    def _on_step(self) -> None:
+        self._leadership_log.observe(self._member.raft)
+        if self._reports < REPORTS_UNTIL_ADDED:
+            self._tell_key()  # A new node does not wait for its next report: it should sign as soon as it is ready.
 
     def _report(self) -> None:
         """Tell the peers how this node stands, and see to what nothing else calls for."""
-        self._reporting = self._timers.later(REPORT_S, self._report)
+        self._reporting = self.loop.timers.later(REPORT_S, self._report)
         self._reports += 1
         if self._reports % REPORTS_A_MEASUREMENT == 0:
-            self._writer.measure()
+            self.loop.writer.measure()
         self._review_freshness()
         self._history_supply.review()
         self._handover_keeper.review()
@@ -673,39 +513,22 @@ class NodeService:
             self.cluster.warn_if_alone()
         self._own_record.tell_addresses()
         self._tell_key()
-        if self._snapshots.writer.is_busy or self._member.snapshot_due() is not None:
+        if self.loop.snapshots.writer.is_busy or self._member.snapshot_due() is not None:
             # The loop stands still for the fork, and often while memory is shared.
-            self._pulse.work()
+            self.loop.pulse.work()
         try:
-            for node_id in self._transport.foreign:
+            for node_id in self.transport.foreign:
                 self._member.kept_out(node_id)
             self._member.report()
             self._difference_log.review(self._member.differences)
-            self._snapshots.review()
+            self.loop.snapshots.review()
         except (StateDivergedError, LogConflictError) as error:
-            self._fail(error)
+            self.loop.fail(error)
         self._clock_log.review_clocks(self._member.clocks_ahead_s)
         self._clock_log.review_log_time(self._member.state.exchange.time, self._member.log_time_ahead_s)
         # A wall clock may have been put forward, and something expires sooner than it seemed.
-        self._schedule_step()
+        self.loop.schedule_step()
 
     def _tell_key(self) -> None:
         if self._own_record.tell_key(self.signer.logged_key):
-            self._schedule_step()
-
-    def _measured(self, figures: StorageFigures) -> None:
-        if self._member.measured(figures):
-            if self._member.storage_full:
-                _log.warning("storage is full: no new commands are taken until there is space", **figures._asdict())
-            else:
-                _log.info("storage has room again", **figures._asdict())
-            self._schedule_step()
-        self._snapshots.give_up_if_space_is_needed()
-
-    def _fail(self, error: Exception) -> None:
-        """Halt the node."""
-        try:
-            self._member.halts(error)
-        except StorageError as storage_error:
-            _log.error("the evidence could not be saved", error=str(storage_error))
-        self._on_failure(error)
+            self.loop.schedule_step()

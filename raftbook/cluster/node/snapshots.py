@@ -10,19 +10,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import signal
 import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.member import Member
-from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, Outcome, fork_child
+from raftbook.cluster.node.forked_child import (
+    CHILD_DIVERGED,
+    CHILD_DONE,
+    Child,
+    Fork,
+    ForkedWriter,
+)
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
 from raftbook.cluster.node.replaced_states import ReplacedStates
@@ -47,11 +52,10 @@ _STOP_INTERVAL_S: Final = 0.002
 
 @dataclass(slots=True)
 class _Child:
-    process_id: int
+    process: Child
     index: int
     term: int
     started_at: float
-    outcome: Outcome
     is_abandoned: bool = False
 
 
@@ -65,6 +69,7 @@ class SnapshotWriter:
     store: SnapshotStore
     time_limit_s: float = TIME_LIMIT_S
     clock: Callable[[], float] = time.monotonic
+    fork: Fork = ForkedWriter
     fork_cpu_s: float = 0.0
     """Processor time that the last fork took on the loop. It grows with the memory that is shared."""
     took_s: float = 0.0
@@ -83,19 +88,18 @@ class SnapshotWriter:
         """Fork a child that writes `encode()` as the snapshot at `index`. Raises StorageError as `fork_child` does."""
         assert not self.is_busy
 
-        def write() -> None:
-            self.store.write(index, term, encode())
-            if encode_recent is not None:
-                self.store.write_recent(index, term, encode_recent())
+        def write(body: bytes, recent: bytes | None) -> None:
+            self.store.write(index, term, body)
+            if recent is not None:
+                self.store.write_recent(index, term, recent)
 
         started_at, cpu_began_at = self.clock(), time.thread_time()
         try:
-            outcome = Outcome()
-            process_id = fork_child(lambda: outcome.record(write))
+            process = self.fork(lambda: partial(write, encode(), encode_recent() if encode_recent else None))
         except StorageError as error:
             raise StorageError(f"the snapshot of entry {index} could not be started: {error}") from error
         self.fork_cpu_s = time.thread_time() - cpu_began_at
-        self._child = _Child(process_id, index, term, started_at, outcome)
+        self._child = _Child(process, index, term, started_at)
 
     def poll(self, may_adopt: Callable[[int], bool]) -> SnapshotInfo | None:
         """The snapshot that has just become the store's newest, or None.
@@ -115,19 +119,17 @@ class SnapshotWriter:
 
     def _look_after(self, child: _Child) -> None:
         took_s = self.clock() - child.started_at
-        finished, status = os.waitpid(child.process_id, os.WNOHANG)
-        if finished == 0:
+        if (code := child.process.poll()) is None:
             if took_s > self.time_limit_s:
-                os.kill(child.process_id, signal.SIGKILL)
+                child.process.kill()
             return
         self._child = None
-        code = os.waitstatus_to_exitcode(status)
         if code == CHILD_DONE:
             # Also of one that was told to end too late: what it wrote is whole.
             self.took_s = took_s
             self._written = (child.index, child.term)
             return
-        self.store.drop_unfinished(child.index, child.term, child.process_id)
+        self.store.drop_unfinished(child.index, child.term, child.process.process_id)
         if code == CHILD_DIVERGED:
             raise StateDivergedError(
                 f"the state at log index {child.index} is inconsistent; the previous log line has the "
@@ -140,7 +142,7 @@ class SnapshotWriter:
                 f"the snapshot of entry {child.index} was not written within {self.time_limit_s:g} s, so "
                 "its process was stopped; check whether the disk hangs or the machine is overloaded"
             )
-        raise StorageError(f"the process that wrote the snapshot of entry {child.index} {child.outcome.describe(code)}")
+        raise StorageError(f"the process that wrote the snapshot of entry {child.index} {child.process.describe(code)}")
 
     def abandon(self) -> bool:
         """End a child that is still writing, for the space that its file takes; True where there was one to end.
@@ -150,7 +152,7 @@ class SnapshotWriter:
         if self._child is None or self._child.is_abandoned:
             return False
         self._child.is_abandoned = True
-        os.kill(self._child.process_id, signal.SIGKILL)
+        self._child.process.kill()
         return True
 
     def stop(self) -> None:
@@ -158,13 +160,17 @@ class SnapshotWriter:
         child, self._child, self._written = self._child, None, None
         if child is None:
             return
-        os.kill(child.process_id, signal.SIGKILL)
+        child.process.kill()
         deadline = time.monotonic() + _STOP_S
-        while os.waitpid(child.process_id, os.WNOHANG)[0] == 0 and time.monotonic() < deadline:
+        while child.process.poll() is None and time.monotonic() < deadline:
             time.sleep(_STOP_INTERVAL_S)
 
 
-def prepare(installation: Installation, on_done: Callable[[Installation, Exception | None], None]) -> None:
+OnPrepared = Callable[[Installation, Exception | None], None]
+Prepare = Callable[[Installation, OnPrepared], None]
+
+
+def prepare(installation: Installation, on_done: OnPrepared) -> None:
     """Prepare a snapshot from a peer in a thread of its own: it takes seconds, and the log goes on.
 
     `on_done` is called on the loop, with what went wrong.
@@ -198,6 +204,7 @@ class NodeSnapshots:
     run: Callable[[Callable[[], None]], None]
     """Calls an action on the loop, and halts the node if that raises."""
     jobs: Jobs
+    prepare: Prepare
     replaced: ReplacedStates = field(default_factory=ReplacedStates)
     _installing: Installation | None = None
     _is_leaving: bool = False
@@ -280,10 +287,10 @@ class NodeSnapshots:
 
     def install_if_due(self) -> None:
         """Begin to prepare one that has come from the leader."""
-        installation = self.member.raft.as_follower.installation
+        installation = self.member.raft.installation
         if installation is not None and installation is not self._installing:
             self._installing = installation
-            prepare(installation, self._prepared)
+            self.prepare(installation, self._prepared)
 
     def _prepared(self, installation: Installation, failure: Exception | None) -> None:
         if not self._stopped:
@@ -295,7 +302,7 @@ class NodeSnapshots:
         if failure is None:
             own, received = self.member.state, installation.state
             assert isinstance(received, StateMachine)
-            self.member.raft.as_follower.install(installation)
+            self.member.raft.install(installation)
             self.replaced.add((own if self.member.state is received else received).exchange)
             self._remove_superseded()
             self.jobs.succeeded(Job.INSTALLATION)
@@ -303,9 +310,7 @@ class NodeSnapshots:
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):
             self.jobs.failed(Job.INSTALLATION, cause_of(failure))
-            self.member.raft.as_follower.installation_failed(
-                installation, lacks_space=isinstance(failure, StorageFullError)
-            )
+            self.member.raft.installation_failed(installation, lacks_space=isinstance(failure, StorageFullError))
             _log.error(
                 "a snapshot from a peer was discarded; the peer has to send it again", index=index, error=str(failure)
             )

@@ -46,6 +46,7 @@ class FollowerSide:
         voter_side: VoterSide,
         transport: PeerTransport,
         outbox: Outbox,
+        agreed_indexes: Mapping[str, int],
     ) -> None:
         self._node_id = node_id
         self._core = core
@@ -57,7 +58,7 @@ class FollowerSide:
         self._transport = transport
         self._outbox = outbox
         self._comparisons: dict[str, Comparison] = {}
-        self.agreed_indexes: Mapping[str, int] = {}
+        self._agreed_indexes = agreed_indexes
         """By peer: up to where its state had the same digest as this one. So far, the logs need not be compared."""
         self._collector = SnapshotCollector(snapshots)
         self._collected: tuple[SnapshotInfo, Comparison] | None = None
@@ -126,7 +127,7 @@ class FollowerSide:
         comparison = self._comparisons.get(peer)
         if comparison is None or comparison.term != term:
             comparison = self._comparisons[peer] = Comparison(self._journal, peer, term)
-        comparison.index = max(comparison.index, self.agreed_indexes.get(peer, 0))
+        comparison.index = max(comparison.index, self._agreed_indexes.get(peer, 0))
         return comparison
 
     def _is_unproven(self, comparison: Comparison) -> bool:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A member as the leader: it appends entries, sends them, tells what is committed, and hands leadership over."""
+"""A member as the leader: it appends entries, sends them, tells what is committed, and transfers leadership."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftbook.cluster.replication.commit_notices import CommitNotices
-from raftbook.cluster.replication.elections import HandOver, choose_successor
+from raftbook.cluster.replication.elections import LeadershipTransfer, choose_successor
 from raftbook.cluster.replication.electorate import Electorate
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal
 from raftbook.cluster.replication.membership import Follower, Voters, encode_voters
@@ -33,7 +33,7 @@ _NEVER: Final = float("inf")
 
 
 class LeaderSide:
-    """It owns what is known of each follower, the snapshots that go out, the commit notices, and a hand-over."""
+    """It owns what is known of each follower, the snapshots that go out, the commit notices, and a transfer."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class LeaderSide:
         self._clock = clock
         self._settings = settings
         self._notices = CommitNotices(settings.notice_wait_s)
-        self._hand_over: HandOver | None = None
+        self._transfer: LeadershipTransfer | None = None
         self.resignation = ""
         """Why this member leads no longer, in words; it means nothing before it has led."""
         self._sender = SnapshotSender(snapshots, transport.send)
@@ -111,8 +111,8 @@ class LeaderSide:
                 self.resignation = f"it had no answer from a majority for {self._settings.fallback_timeout_s:g} s"
         elif self._notices.due_at < _NEVER:
             self._send_notices()
-        if self._hand_over is not None:
-            self._mind_hand_over()
+        if self._transfer is not None:
+            self._mind_transfer()
 
     # Proposing.
 
@@ -121,7 +121,7 @@ class LeaderSide:
         """It leads, means to stay, and has applied its term's no-op, so all that any earlier leader committed."""
         noop_index = self._core.noop_index
         has_applied = noop_index is not None and self._core.applied_index >= noop_index
-        return self._leads and has_applied and not self.is_handing_over
+        return self._leads and has_applied and not self.is_transferring
 
     def propose(self, entry: bytes, entered_at: Sequence[str] = ()) -> int:
         """Append `entry` to the log of the leader that this node is; returns its index.
@@ -204,7 +204,7 @@ class LeaderSide:
         if not self._leads or reply.term != self._core.term:
             return
         if reply.is_voter:
-            # Nothing can be committed with the help of learners alone, so their answers keep no leader in office.
+            # Nothing can be committed with recovering nodes alone, so their answers keep no leader in office.
             self._core.heard_from(peer)
         send_more = self._replicator.answered(peer, reply)
         self._core.set_match_index(peer, self._replicator.countable_match(peer))
@@ -234,15 +234,13 @@ class LeaderSide:
     def disconnected(self, peer: str) -> None:
         self._sender.forget(peer)
 
-    def pause(self, peer: str) -> None:
-        """`peer` has no space for more: whenever this member leads, it sends it heartbeats alone."""
-        if peer not in self._replicator.paused:
+    def set_paused(self, peer: str, *, is_paused: bool) -> None:
+        """A peer is paused while it has no space: whenever this member leads, it sends it heartbeats alone."""
+        if not is_paused:
+            self._replicator.paused.discard(peer)
+        elif peer not in self._replicator.paused:
             self._replicator.paused.add(peer)
             self._sender.forget(peer)
-
-    def resume(self, peer: str) -> None:
-        """`peer` has space again."""
-        self._replicator.paused.discard(peer)
 
     def followers(self) -> dict[str, Follower]:
         """What this leader knows of those that it feeds. O(nodes)."""
@@ -268,37 +266,37 @@ class LeaderSide:
                     needed_index = min(needed_index, max(held_index, self._journal.base_index))
         return needed_index
 
-    # Handing over.
+    # Leadership transfer.
 
     @property
-    def is_handing_over(self) -> bool:
-        """From `hand_over` until it knows another leader or, for want of one, has given the attempt up."""
-        return self._hand_over is not None
+    def is_transferring(self) -> bool:
+        """From `transfer_leadership` until it knows another leader or, for want of one, has given the attempt up."""
+        return self._transfer is not None
 
     @property
     def successor(self) -> str | None:
         """The member to which leadership is being handed over."""
-        return None if self._hand_over is None else self._hand_over.successor
+        return None if self._transfer is None else self._transfer.successor
 
     @property
-    def hand_over_ends_at(self) -> float:
+    def transfer_ends_at(self) -> float:
         """When the attempt is given up. Infinity without one."""
-        return _NEVER if self._hand_over is None else self._hand_over.deadline
+        return _NEVER if self._transfer is None else self._transfer.deadline
 
-    def hand_over(self, among: Sequence[str] | None = None) -> bool:
-        """Begin to give leadership away, to the follower that can take it soonest (see HandOver).
+    def transfer_leadership(self, among: Sequence[str] | None = None) -> bool:
+        """Begin to give leadership away, to the follower that can take it soonest (see LeadershipTransfer).
 
         `among`, where given, are the only ones that are wanted.
 
         From now on nothing can be proposed here, until another member leads or, after `election_timeout_max_s` at
-        most, the attempt is given up; `is_handing_over` tells, and then it may be tried again.
+        most, the attempt is given up; `is_transferring` tells, and then it may be tried again.
 
         Returns True if an attempt is under way, False if this member does not lead or nobody could take over.
         """
-        self._mind_hand_over()
+        self._mind_transfer()
         if not self._leads:
             return False
-        if self._hand_over is None:
+        if self._transfer is None:
             answered_since = self._clock() - self._settings.election_timeout_min_s
             wanted = [peer for peer in self._electorate.connected_voters if among is None or peer in among]
             quiet = [peer for peer in wanted if self._core.answered_at(peer) < answered_since]
@@ -306,18 +304,18 @@ class LeaderSide:
             if successor is None:
                 return False
             deadline = self._clock() + self._settings.election_timeout_max_s
-            self._hand_over = HandOver(successor, self._core.term, deadline)
-            self._mind_hand_over()
+            self._transfer = LeadershipTransfer(successor, self._core.term, deadline)
+            self._mind_transfer()
         return True
 
-    def _mind_hand_over(self) -> None:
+    def _mind_transfer(self) -> None:
         """Ask the successor to stand as soon as it holds the whole log, and end an attempt that is over."""
-        attempt = self._hand_over
+        attempt = self._transfer
         if attempt is None:
             return
         connected = self._transport.connected
         if attempt.is_over(self._node_id, self._core.term, self._core.leader, connected, self._clock()):
-            self._hand_over = None
+            self._transfer = None
             if self._leads:
                 self.resignation = _OUTVOTED
         elif self._leads and not attempt.has_asked and self._holds_whole_log(attempt.successor):

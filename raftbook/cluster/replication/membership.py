@@ -91,7 +91,7 @@ class VoterStep(NamedTuple):
 
     voters: Voters | None = None
     """The list to propose."""
-    hands_over: bool = False
+    transfers_leadership: bool = False
     needs_entry: bool = False
     """An entry has to be committed, so that a node that is to vote can show that its disk can be trusted."""
     reason: str = ""
@@ -118,7 +118,7 @@ def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: M
         needs_entry = _NO_TRUST in obstacles.values()
         return VoterStep(needs_entry=needs_entry, reason=f"{node} gets its vote when {obstacles[node] or _MORE_HELP}")
     if surplus == [leader]:
-        return VoterStep(hands_over=True, reason=f"{leader} loses its vote when another node leads")
+        return VoterStep(transfers_leadership=True, reason=f"{leader} loses its vote when another node leads")
     return VoterStep(reason=f"{surplus[0]} loses its vote when {_MORE_HELP}" if surplus else "")
 
 

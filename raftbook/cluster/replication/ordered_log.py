@@ -6,10 +6,13 @@ Nothing outside `replication` knows which consensus library works behind it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from raftbook.cluster.replication.membership import Voters
 from raftbook.cluster.replication.network.messages import Role
+
+RECOVERING: Final = "learner"
+"""The released name for the role of a voter that must catch up before it votes again. Raft's learner is an observer."""
 
 
 class RaftSettings(NamedTuple):

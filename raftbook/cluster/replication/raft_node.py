@@ -6,7 +6,7 @@ It does no I/O of its own and knows no event loop. Whoever drives it
 - hands in what arrives: `connected`, `disconnected`, `received`;
 - calls `tick` after each of these, when `due_at` has come, and at once while `is_behind`;
 - writes the write-ahead log's batches to disk as often as there is one, and calls `synced` after each, then `tick`;
-- proposes entries at `as_leader`, and installs the snapshots that `as_follower` has collected.
+- proposes entries, and prepares and installs the snapshot of an `installation`.
 
 **Nothing that promises durability leaves before its bytes are on disk** (outbox.py).
 """
@@ -14,7 +14,7 @@ It does no I/O of its own and knows no event loop. Whoever drives it
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from raftbook.cluster.replication.applier import Applier
 from raftbook.cluster.replication.elections import Standing
@@ -22,7 +22,7 @@ from raftbook.cluster.replication.electorate import Electorate, listed_voters
 from raftbook.cluster.replication.follower_side import FollowerSide
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.leader_side import LeaderSide
-from raftbook.cluster.replication.membership import Voters
+from raftbook.cluster.replication.membership import Follower, Voters
 from raftbook.cluster.replication.network.messages import (
     AppendEntries,
     AppendReply,
@@ -38,9 +38,10 @@ from raftbook.cluster.replication.network.messages import (
     VoteReply,
     VoteRequest,
 )
-from raftbook.cluster.replication.ordered_log import LogStatus, RaftSettings, StateReplica
+from raftbook.cluster.replication.ordered_log import RECOVERING, LogStatus, RaftSettings, StateReplica
 from raftbook.cluster.replication.outbox import Outbox
 from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, RaftCore
+from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.sync_watch import SyncWatch
@@ -48,7 +49,7 @@ from raftbook.cluster.replication.voter_side import VoterSide
 
 
 class RaftNode:
-    """It gives each message and each tick to the side that it concerns: `as_voter`, `as_follower` or `as_leader`.
+    """It gives each message and each tick to the side that it concerns: voter, follower or leader.
 
     Every method is quick, except that `tick` applies for up to `apply_slice_s`.
     """
@@ -69,6 +70,7 @@ class RaftNode:
         random_source: random.Random,
         settings: RaftSettings,
         applied_index: int,
+        agreed_indexes: Mapping[str, int],
     ) -> None:
         """`founders` vote as long as the log has no list of voters. Without `may_found`, this one waits for a leader.
 
@@ -86,7 +88,7 @@ class RaftNode:
         self._disk = SyncWatch(wal, clock, settings.fallback_timeout_s)
         self._applier = Applier(core, journal, replica, clock, settings)
         self.electorate = Electorate(founders, journal, core, transport)
-        self.as_voter = VoterSide(
+        self._as_voter = VoterSide(
             node_id=node_id,
             standing=Standing(founders, is_voter=is_voter, is_empty=is_empty, founding_wait_s=settings.founding_wait_s),
             core=core,
@@ -100,39 +102,40 @@ class RaftNode:
             random_source=random_source,
             settings=settings,
         )
-        self.as_follower = FollowerSide(
+        self._as_follower = FollowerSide(
             node_id=node_id,
             core=core,
             journal=journal,
             snapshots=snapshots,
             replica=replica,
             electorate=self.electorate,
-            voter_side=self.as_voter,
+            voter_side=self._as_voter,
             transport=transport,
             outbox=self._outbox,
+            agreed_indexes=agreed_indexes,
         )
-        self.as_leader = LeaderSide(
+        self._as_leader = LeaderSide(
             node_id=node_id,
             core=core,
             journal=journal,
             snapshots=snapshots,
             disk=self._disk,
             electorate=self.electorate,
-            voter_side=self.as_voter,
+            voter_side=self._as_voter,
             transport=transport,
             clock=clock,
             settings=settings,
         )
         self._handlers: Mapping[type, Callable[..., None]] = {
-            AppendEntries: self.as_follower.on_append,
-            CommitNotice: self.as_follower.on_commit_notice,
-            SnapshotChunk: self.as_follower.on_snapshot_chunk,
-            AppendReply: self.as_leader.on_append_reply,
-            SnapshotReply: self.as_leader.on_snapshot_reply,
-            VoteRequest: self.as_voter.on_vote_request,
-            VoteReply: self.as_voter.on_vote_reply,
-            TermNotice: self.as_voter.on_term_notice,
-            TimeoutNow: self.as_voter.on_timeout_now,
+            AppendEntries: self._as_follower.on_append,
+            CommitNotice: self._as_follower.on_commit_notice,
+            SnapshotChunk: self._as_follower.on_snapshot_chunk,
+            AppendReply: self._as_leader.on_append_reply,
+            SnapshotReply: self._as_leader.on_snapshot_reply,
+            VoteRequest: self._as_voter.on_vote_request,
+            VoteReply: self._as_voter.on_vote_reply,
+            TermNotice: self._as_voter.on_term_notice,
+            TimeoutNow: self._as_voter.on_timeout_now,
         }
 
     # What the driver calls.
@@ -141,56 +144,56 @@ class RaftNode:
         self._handlers[type(message)](peer, message)
 
     def tick(self) -> None:
-        if not self.as_voter.is_trusted:
-            self.as_voter.review_standing()
+        if not self._as_voter.is_trusted:
+            self._as_voter.review_standing()
         self._disk.look()
         if self.leads:
-            self.as_leader.before_tick()
+            self._as_leader.before_tick()
         else:
-            self.as_voter.tick()
+            self._as_voter.tick()
         has_led = self.leads
         self._core.tick()
         self._journal.committed(self._core.commit_index)
-        self.as_leader.after_tick(has_led=has_led)
-        self.as_follower.begin_installation()
+        self._as_leader.after_tick(has_led=has_led)
+        self._as_follower.begin_installation()
 
     @property
     def due_at(self) -> float:
         """When `tick` has something to do if nothing else happens before, on the clock: a message or an election."""
-        due_at = self.as_leader.due_at if self.leads else self.as_voter.election_at
-        return min(due_at, self.as_leader.hand_over_ends_at)
+        due_at = self._as_leader.due_at if self.leads else self._as_voter.election_at
+        return min(due_at, self._as_leader.transfer_ends_at)
 
     def synced(self) -> None:
         """More of the write-ahead log is on disk: release what waited for it. The next `tick` does the rest."""
         self._outbox.release()
         if self.leads:
-            self.as_leader.synced()
+            self._as_leader.synced()
 
     def connected(self, peer: str, hello: Hello) -> None:
-        self.as_voter.greeted(peer, peer_is_fresh=hello.fresh)
-        self.as_follower.connected(peer)
-        self.as_leader.connected(peer)
+        self._as_voter.greeted(peer, peer_is_fresh=hello.fresh)
+        self._as_follower.connected(peer)
+        self._as_leader.connected(peer)
         self._core.connected(peer)
 
     def disconnected(self, peer: str) -> None:
         self._outbox.forget(peer)
-        self.as_leader.disconnected(peer)
+        self._as_leader.disconnected(peer)
         self._core.disconnected(peer)
         if peer == self._core.leader:
-            self.as_voter.leader_lost()
+            self._as_voter.leader_lost()
 
     def reminded(self, commit_index: int) -> None:
         """A peer has seen this member with the committed entries up to there. If it lacks them, it is an old copy."""
-        if self.as_voter.is_trusted and self._journal.last_index < commit_index:
-            self.as_voter.distrust_old_copy()
+        if self._as_voter.is_trusted and self._journal.last_index < commit_index:
+            self._as_voter.distrust_old_copy()
             if self._core.role != FOLLOWER:
-                self.as_leader.resign("its folder is an old copy")
+                self._as_leader.resign("its folder is an old copy")
 
     def show_leadership(self) -> None:
         """Call this in the middle of an entry that is long at all members. A leader says that it still leads."""
         self._applier.note_long_work()
         if self.leads:
-            self.as_leader.show_leadership()
+            self._as_leader.show_leadership()
 
     def compact(self, snapshot_index: int, keep_bytes: int, keep_entries: int) -> int:
         """A snapshot at `snapshot_index` is durable: forget older entries, but keep some for followers that lag.
@@ -204,28 +207,93 @@ class RaftNode:
             # Meanwhile a later snapshot came from the leader.
             return self._journal.base_index
         index = self._journal.oldest_index_within(keep_bytes, keep_entries, snapshot_index)
-        needed_index = self.as_leader.needed_index()
+        needed_index = self._as_leader.needed_index()
         if needed_index < index:
             needed_entries = snapshot_index - needed_index
             index = self._journal.oldest_index_within(2 * keep_bytes, needed_entries, snapshot_index)
         self._journal.compact(index)
         return index
 
+    # What one side answers alone. It is described there.
+
+    @property
+    def ready_to_propose(self) -> bool:
+        return self._as_leader.ready_to_propose
+
+    @property
+    def may_propose_voters(self) -> bool:
+        return self._as_leader.may_propose_voters
+
+    @property
+    def is_transferring(self) -> bool:
+        return self._as_leader.is_transferring
+
+    @property
+    def resignation(self) -> str:
+        return self._as_leader.resignation
+
+    def propose(self, entry: bytes, entered_at: Sequence[str] = ()) -> int:
+        return self._as_leader.propose(entry, entered_at)
+
+    def propose_cluster_id(self, cluster_id: str) -> int:
+        return self._as_leader.propose_cluster_id(cluster_id)
+
+    def propose_voters(self, voters: Voters) -> int:
+        return self._as_leader.propose_voters(voters)
+
+    def transfer_leadership(self, among: Sequence[str] | None = None) -> bool:
+        return self._as_leader.transfer_leadership(among)
+
+    def followers(self) -> dict[str, Follower]:
+        return self._as_leader.followers()
+
+    def set_paused(self, peer: str, *, is_paused: bool) -> None:
+        self._as_leader.set_paused(peer, is_paused=is_paused)
+
+    @property
+    def is_voter(self) -> bool:
+        return self._as_voter.is_voter
+
+    @property
+    def is_trusted(self) -> bool:
+        return self._as_voter.is_trusted
+
+    @property
+    def is_old_copy(self) -> bool:
+        return self._as_voter.is_old_copy
+
+    def stood_still(self, duration_s: float) -> None:
+        self._as_voter.stood_still(duration_s)
+
+    @property
+    def lacks_space_bytes(self) -> int:
+        return self._as_follower.lacks_space_bytes
+
+    @property
+    def installation(self) -> Installation | None:
+        return self._as_follower.installation
+
+    def install(self, installation: Installation) -> None:
+        self._as_follower.install(installation)
+
+    def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
+        self._as_follower.installation_failed(installation, lacks_space=lacks_space)
+
     # What the core calls.
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        self.as_voter.request_vote(peer, term, last_index, last_term)
+        self._as_voter.request_vote(peer, term, last_index, last_term)
 
     def send_vote_reply(self, peer: str, term: int) -> None:
-        self.as_voter.grant_vote(peer, term)
+        self._as_voter.grant_vote(peer, term)
 
     def replicate(self) -> None:
         """The member leads, and has something to send. In a new term, that is the first sign of its election."""
-        if not self.as_leader.has_begun:
-            self.as_voter.elected()
-            self.as_follower.elected()
-            self.as_leader.begin()
-        self.as_leader.replicate()
+        if not self._as_leader.has_begun:
+            self._as_voter.elected()
+            self._as_follower.elected()
+            self._as_leader.begin()
+        self._as_leader.replicate()
 
     def apply_committed(self) -> None:
         """Apply what is committed and on this node's disk, for at most a slice of time."""
@@ -233,14 +301,14 @@ class RaftNode:
         if self._core.applied_index >= limit:
             return
         if self.leads:
-            self.as_leader.committed(limit)
+            self._as_leader.committed(limit)
         patience_s = self._applier.apply_up_to(limit)
         if patience_s > 0:
             self._allow_for_long_entry(patience_s)
 
     def _allow_for_long_entry(self, duration_s: float) -> None:
         """Its peers have to apply the same entry, so their silence is no failure."""
-        self.as_voter.be_patient(duration_s)
+        self._as_voter.extend_election_timeout(duration_s)
         self._core.excuse_silence()
         self._disk.excuse()
 
@@ -258,7 +326,7 @@ class RaftNode:
     @property
     def awaits_tick(self) -> bool:
         """After an acknowledgement: whether it gives the next `tick` anything to do."""
-        return self._core.commit_is_due or self.as_leader.is_handing_over
+        return self._core.commit_is_due or self._as_leader.is_transferring
 
     @property
     def leads(self) -> bool:
@@ -300,8 +368,8 @@ class RaftNode:
     def _role(self) -> Role:
         if self._node_id not in self.voters:
             return "observer"
-        if not self.as_voter.is_trusted:
-            return "learner"
+        if not self._as_voter.is_trusted:
+            return RECOVERING
         if self.leads:
             return "leader"
         return "candidate" if self._core.role == CANDIDATE else "follower"

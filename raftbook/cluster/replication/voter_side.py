@@ -62,7 +62,7 @@ class VoterSide:
         self._pre_ballot = Ballot()
         self._ballot = Ballot()
         self._patient_until = self._leader_heard_at = float("-inf")
-        self._handed_over_term = 0
+        self._transfer_term = 0
         """The last term for which this member stood at its leader's wish."""
         self.is_old_copy = False
         """A peer has shown that this process began with less than the node once had."""
@@ -152,7 +152,7 @@ class VoterSide:
         self.election_at += duration_s
         self._leader_heard_at += duration_s
 
-    def be_patient(self, duration_s: float) -> None:
+    def extend_election_timeout(self, duration_s: float) -> None:
         """For so long, the silence of peers is no failure, even after a message."""
         self._patient_until = self._clock() + duration_s
         self.stood_still(duration_s)
@@ -183,7 +183,7 @@ class VoterSide:
         self._core.campaign()
 
     def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
-        handed_over = term == self._handed_over_term
+        handed_over = term == self._transfer_term
         self._outbox.send(peer, VoteRequest(term, last_index, last_term, pre_vote=False, handed_over=handed_over))
 
     def on_vote_reply(self, peer: str, reply: VoteReply) -> None:
@@ -202,7 +202,7 @@ class VoterSide:
             return
         follows = wish.term == self._core.term and peer == self._core.leader and self._core.role == FOLLOWER
         if follows and self.is_voter and not self._disk.stalls:
-            self._handed_over_term = self._core.term + 1
+            self._transfer_term = self._core.term + 1
             self.postpone_election()
             self._campaign()
 
@@ -218,8 +218,8 @@ class VoterSide:
     def on_vote_request(self, peer: str, request: VoteRequest) -> None:
         if not self._standing.is_voter:
             return
-        is_by_wish = request.handed_over and not request.pre_vote
-        if self._hears_a_leader() and not is_by_wish:
+        is_transfer = request.handed_over and not request.pre_vote
+        if self._hears_a_leader() and not is_transfer:
             return
         if request.pre_vote:
             is_current = log_is_current(self._journal, request.last_index, request.last_term)

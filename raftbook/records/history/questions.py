@@ -179,7 +179,7 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
     up_to: int
 
 
-Question = (
+Query = (
     Find
     | FindLedger
     | FindBalances

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
-from raftbook.records.history.questions import Question
+from raftbook.records.history.questions import Query
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Reader, Store
@@ -21,7 +21,7 @@ _MOST_WAITING_BYTES: Final = 1 << 20
 """Events wait until somebody asks, or until they are this large. Many at once cost the store much less."""
 
 
-def answer_of(reader: Reader, question: Question) -> object:
+def answer_of(reader: Reader, question: Query) -> object:
     """Runs the whole search."""
     steps = answer(reader, question)
     while True:
@@ -70,7 +70,7 @@ class MemoryHistory:
         if self._size_bytes > _MOST_WAITING_BYTES:
             self._caught_up()
 
-    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
+    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
         store = self._caught_up()
         reader = store.connect()
         try:

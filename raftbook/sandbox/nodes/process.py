@@ -36,7 +36,7 @@ from raftbook.sandbox.nodes.steering import steering_door
 from raftbook.security.logs import configure_logs
 from raftbook.serving.doors.binance.door import binance_door
 from raftbook.serving.doors.fix.door import FixDoor
-from raftbook.serving.process.node import halt_on_unhandled, transport_of
+from raftbook.serving.process.node import halt_on_unhandled
 from raftbook.serving.process.node_app import NodeApp, open_fix_door
 from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.serving.server.server import BoundedServer
@@ -94,10 +94,9 @@ class Node:
             shutil.copytree(config.node_folder(node_id, beginning), path)
         folder = StorageFolder.open(path, config.cluster.name, node_id, config.cluster.durability.value)
         self._opened.callback(folder.close)
-        self._service = service = SandboxService(config, node_id, folder, values, seed)
-        transport = transport_of(service, folder, ListenAddress.for_peers(node_id, node.peer).bind())
-        self._opened.push_async_callback(transport.stop)
-        service.attach(transport)
+        listener = ListenAddress.for_peers(node_id, node.peer).bind()
+        self._service = service = SandboxService(config, node_id, folder, listener, values, seed)
+        self._opened.push_async_callback(service.transport.stop)
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
         self._trades_told_until = service.state.index
         limits = BinanceLimits(
@@ -110,7 +109,7 @@ class Node:
         )
         binance = partial(binance_door, limits=limits, more_requests=wallet.REQUESTS)
         app = NodeApp(service, server.figures, [steering_door(self._director, node_id)], binance)
-        await transport.start()
+        await service.transport.start()
         service.start()
         self._opened.push_async_callback(service.stop)
         await self._wait_until_ready()

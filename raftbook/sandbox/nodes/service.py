@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import gc
 import os
-import random
 import signal
 import socket
 from collections import deque
@@ -19,13 +18,14 @@ from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
 from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.submissions import Submissions
 from raftbook.errors import RaftbookError
 from raftbook.records.history.worker import process as history_process
 from raftbook.sandbox.market.markets import Values, deposits_for, pairs_of
 from raftbook.sandbox.market.traders import Refills, Traders
-from raftbook.serving.process.node import halt
+from raftbook.serving.process.node import halt, transport_of
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
@@ -114,7 +114,9 @@ class SandboxService(NodeService):
 
     submissions: SandboxSubmissions
 
-    def __init__(self, config: Config, node_id: str, folder: StorageFolder, values: Values, seed: int) -> None:
+    def __init__(
+        self, config: Config, node_id: str, folder: StorageFolder, listener: socket.socket, values: Values, seed: int
+    ) -> None:
         self.traders = Traders(values, seed)
         self._refills = Refills(self.traders, pairs_of(config.instruments))
         self._refilled = asyncio.Event()
@@ -126,9 +128,8 @@ class SandboxService(NodeService):
             config,
             node_id,
             folder,
-            on_failure=halt,
-            random_source=random.Random(),  # noqa: S311 (it draws timeouts)
-            new_history=_ForkedHistory,
+            partial(transport_of, folder=folder, listener=listener),
+            Host(halt=halt, new_history=_ForkedHistory),
             new_submissions=partial(SandboxSubmissions, values),
         )
 
@@ -165,7 +166,7 @@ class SandboxService(NodeService):
         super().executed(result, watermarks)
 
     def _refill(self) -> None:
-        if self._timers.is_stopped or self._has_turn or not self._refilled.is_set():
+        if self.loop.timers.is_stopped or self._has_turn or not self._refilled.is_set():
             return
         commands = self._refills.due(self.state.exchange)
         left = len(commands)

@@ -28,7 +28,7 @@ from raftbook.records.history.questions import (
     FindLastTrades,
     FoundItem,
     Page,
-    Question,
+    Query,
 )
 from raftbook.serving.desk.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_order, kind_of
@@ -158,7 +158,7 @@ async def last_change(reads: Reads, account: str) -> int:
     return max(times, default=0)
 
 
-async def _answers(reads: Reads, question: Question) -> list[FoundItem]:
+async def _answers(reads: Reads, question: Query) -> list[FoundItem]:
     return (await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)).answers
 
 

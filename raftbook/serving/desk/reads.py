@@ -6,7 +6,7 @@ from typing import Protocol, TypeVar
 
 from raftbook.cluster.config.cluster import Config
 from raftbook.records.feed import Feed
-from raftbook.records.history.questions import Question
+from raftbook.records.history.questions import Query
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import Report
 
@@ -18,7 +18,7 @@ class History(Protocol):
 
     @property
     def fault(self) -> str | None: ...
-    async def ask(self, question: Question, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT: ...
+    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT: ...
 
 
 class Reports(Protocol):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import random
 import signal
 import socket
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +26,7 @@ from raftbook.cluster.maintenance.joining import authority_of
 from raftbook.cluster.maintenance.ownership import keeping_owner
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.event_log import log_assets
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.offline.node_folder import refuse_backup
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
@@ -41,16 +42,13 @@ from raftbook.serving.process.running import (
     reload_tls,
     stop_signal,
 )
-from raftbook.serving.server.server import DRAIN_S, LISTEN_BACKLOG
+from raftbook.serving.server.server import LISTEN_BACKLOG
 
 _log = get_logger()
 
 EXIT_REFUSED: Final = 1
 EXIT_HALTED: Final = 70
 """The node found itself unable to keep its promise, and stopped at once (EX_SOFTWARE of sysexits.h)."""
-
-HAND_OVER_S: Final = 2.0
-"""On the way out: for another leader, while clients are served as ever."""
 
 SNAPSHOT_S: Final = 7.0
 """A node gives up its last snapshot so long after it was told to stop. The supervisors of deploy/ wait for 20 s."""
@@ -176,18 +174,14 @@ async def _serve(
         api_listener.listen(LISTEN_BACKLOG)
     except OSError as error:
         raise ListenAddress.for_clients(node_id, node.api, node.listen_host).failure(error) from error
-    random_source = random.Random()  # noqa: S311 (the system seeds it; it draws timeouts and the public id of a cluster)
-    service = NodeService(
-        config, node_id, folder, on_failure=halt, random_source=random_source, on_long_work=supervisor.ping
-    )
-    service.tls = tls
-    transport = transport_of(service, folder, peer_listener, tls)
+    new_transport = partial(transport_of, folder=folder, listener=peer_listener, tls=tls)
     with without_looks():
         # It builds the feed of every order that rests.
-        service.attach(transport)
+        service = NodeService(config, node_id, folder, new_transport, Host(halt=halt, on_long_work=supervisor.ping))
+    service.tls = tls
     # Before the node joins its peers, whom it would keep waiting.
     server = server_of(service, tls.for_clients if tls is not None else None)
-    await transport.start()
+    await service.transport.start()
     service.start()
     stop = stop_signal()
     if tls is not None:
@@ -215,18 +209,15 @@ async def _serve(
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
     comparing.cancel()
     stop.clear()
-    snapshot_by = loop.time() + SNAPSHOT_S
     _log.info("node drains")
     if fix_door is not None:
         fix_door.stop()
-    await service.hand_over(timeout_s=HAND_OVER_S)
-    server.should_exit = True
-    await serving
-    await service.submissions.settle(timeout_s=DRAIN_S)
-    if await service.leave_snapshot(timeout_s=snapshot_by - loop.time(), is_urgent=stop.is_set):
-        await service.hand_over(timeout_s=HAND_OVER_S)  # It may have been elected meanwhile.
-    await service.stop()
-    await transport.stop()
+
+    async def close_doors() -> None:
+        server.should_exit = True
+        await serving
+
+    await service.shut_down(close_doors, snapshot_s=SNAPSHOT_S, is_urgent=stop.is_set)
     if not stopping.cancel():
         stopping.result()  # Raises what `until` raised, if it did.
     _log.info("node stopped", applied_index=service.state.index)

@@ -107,7 +107,7 @@ class AccidentChecks(Invariants):
         self._within_reach[node.machine] = {
             other: other.life
             for other in self._cluster.running
-            if node.member.identity.is_fresh and not node.raft.as_voter.is_trusted and other.node_id != node.node_id
+            if node.member.identity.is_fresh and not node.raft.is_trusted and other.node_id != node.node_id
             if self._cluster.scheduler.now >= self._unreachable_until.get(node.machine, 0.0)
             if other.journal.last_index and self._cluster.network.may_hear(node.machine, other.machine)
         }
@@ -128,7 +128,7 @@ class AccidentChecks(Invariants):
         for known in self._knowledge_of(node):
             lost = f"{node.journal.last_index + 1} to {known.log_index}"
             require(node.journal.last_index >= known.log_index, f"{node.machine} cut off the executed entries {lost}")
-        if node.raft.as_voter.is_trusted and node.journal.last_index == 0:
+        if node.raft.is_trusted and node.journal.last_index == 0:
             for other, life in self._within_reach.pop(node.machine, {}).items():
                 machines = [one for one in self._cluster.nodes.values() if one.node_id in (node.node_id, other.node_id)]
                 is_there = other.is_running and other.life == life and len(machines) == 2  # No twin is in the way.
@@ -214,7 +214,7 @@ class AccidentChecks(Invariants):
         for leader in cluster.leaders:
             cluster_id = leader.member.identity.cluster_id
             for origin, sequence, given_in in self.acknowledged:
-                if given_in == cluster_id and leader.raft.as_leader.ready_to_propose:
+                if given_in == cluster_id and leader.raft.ready_to_propose:
                     self._check_has(leader, origin, sequence)
 
     def _check_has(self, leader: Machine, origin: str, sequence: int) -> None:

@@ -84,7 +84,7 @@ class Nemesis:
             "start": Fault(9, self._start, always=True),
             "empty disk": Fault(6, self._empty_disk),
             "pause": Fault(3, at_process(self._pause)),
-            "hand over": Fault(3, self._hand_over),
+            "hand over": Fault(3, self._transfer),
             "slow disk": Fault(3, self._slow_disk),
             "stall a disk": Fault(3, at_process(self._stall_disk)),
             "write error": Fault(1, at_process(self._write_error)),
@@ -336,12 +336,12 @@ class Nemesis:
         node.pause()
         self._later(self._random.uniform(0.05, 3.0), node.resume)
 
-    def _hand_over(self) -> bool:
+    def _transfer(self) -> bool:
         """As when a leader gets SIGTERM."""
         leaders = [node for node in self._awake() if node.leads]
         if leaders:
             node = self._random.choice(leaders)
-            node.run(node.hand_over)
+            node.run(node.transfer_leadership)
         return bool(leaders)
 
     # Disks.

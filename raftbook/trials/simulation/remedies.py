@@ -295,7 +295,7 @@ def _repeated_origin(
 @_remedy("a leader proposes when it has applied what it found", OWN, LeaderSide, "ready_to_propose")
 def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
     """It proposes at once, before it knows which of its entries have been executed."""
-    return node._leads and node._core.noop_index is not None and not node.is_handing_over
+    return node._leads and node._core.noop_index is not None and not node.is_transferring
 
 
 @_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)

@@ -140,7 +140,7 @@ def test_an_empty_founder_elects_no_survivor_that_may_lack_what_was_acknowledged
         cluster.network.cut_off(lagging.node_id)
         trade(cluster, 3, first.node_id, second.node_id)
         empty(first, second)
-        cluster.wait(lambda: first.raft.as_voter.is_trusted)
+        cluster.wait(lambda: first.raft.is_trusted)
         assert first.journal.last_index == 0
         second.kill()
         lagging.restart()  # So it cannot remind the founder of what that once had.
@@ -272,11 +272,11 @@ def test_an_empty_node_that_installs_a_snapshot_joins_no_other_cluster_meanwhile
         recover(recovered)
         trade(cluster, 1, recovered.node_id)
         empty(emptied)
-        cluster.wait(lambda: emptied.raft.as_follower.installation is not None)
+        cluster.wait(lambda: emptied.raft.installation is not None)
         cluster.network.heal_all()
         cluster.wait(lambda: recovered.node_id in emptied.member.heard)
         cluster.run_for(0.5)
-        assert emptied.raft.as_follower.installation is not None
+        assert emptied.raft.installation is not None
         assert ids_of([emptied]) == {None} != ids_of([recovered])
 
 
@@ -289,7 +289,7 @@ def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confir
         cluster.wait(lambda: successor.status.base_index == follower.status.last_index)
         sent = []
         cluster.network.message_filter = lambda _sender, _receiver, message: not sent.append(type(message))
-        leader.run(lambda: leader.raft.as_leader.hand_over([successor.node_id]))
+        leader.run(lambda: leader.raft.transfer_leadership([successor.node_id]))
         leader.schedule_step()
         trade(cluster, 1, successor.node_id)
         assert follower.state.index == successor.state.index

@@ -218,7 +218,7 @@ def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snaps
         founder.wipe()
         cluster.network.cut_off("n1")
         founder.start()
-        cluster.wait(lambda: founder.raft.as_leader.ready_to_propose)
+        cluster.wait(lambda: founder.raft.ready_to_propose)
         for _ in range(entries):
             founder.enter([Tick()])
             cluster.run_for(0.1)

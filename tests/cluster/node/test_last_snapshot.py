@@ -78,7 +78,7 @@ async def test_the_next_start_executes_nothing_again_and_has_the_reports_the_fee
 
 async def test_the_log_that_several_stops_have_kept_can_still_be_replayed(tmp_path):
     service, _failures = await after_a_trade(tmp_path, log_retain_entries=0)
-    service._snapshots.writer.start(*service._member.snapshot_point(), service._member.encode_state)
+    service.loop.snapshots.writer.start(*service._member.snapshot_point(), service._member.encode_state)
     await until(lambda: service.status().base_index > 0)
     await service.stop()
     for life in range(2, 5):
@@ -116,7 +116,7 @@ async def test_a_node_starts_without_recent_results_that_are_damaged(tmp_path):
 
 async def test_it_takes_the_place_of_a_snapshot_that_is_under_way(tmp_path):
     service, _failures = await after_a_trade(tmp_path)
-    service._snapshots.writer.start(1, 1, lambda: time.sleep(600) or b"")
+    service.loop.snapshots.writer.start(1, 1, lambda: time.sleep(600) or b"")
     assert await leave(service) is None
     assert service._folder.snapshots.latest().index == service.state.index
 
@@ -128,11 +128,11 @@ async def test_it_takes_the_place_of_a_snapshot_that_is_under_way(tmp_path):
 async def test_it_waits_for_the_history_and_is_given_up_in_trouble(tmp_path, trouble, reason):
     service, failures = await after_a_trade(tmp_path)
     asked: list[int] = []
-    service._snapshots.is_in_history = lambda index: asked.append(index) or False
+    service.loop.snapshots.is_in_history = lambda index: asked.append(index) or False
 
     def is_urgent() -> bool:
         if asked and trouble == "disk":
-            service._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
+            service.loop._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
         if asked and trouble == "history":
             service.history.fault = "the file is locked"
         if asked and trouble == "time":
@@ -186,7 +186,7 @@ async def test_it_counts_only_if_a_majority_had_the_same_state(tmp_path, peer):
         lose_peer()
     leaving = asyncio.ensure_future(leave(service))
     if peer != "has agreed and is gone":
-        await until(lambda: service._snapshots.writer._written)
+        await until(lambda: service.loop.snapshots.writer._written)
         if peer != "is gone":
             service.on_message("n2", report)
         if peer != "agrees":

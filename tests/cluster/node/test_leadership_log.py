@@ -18,12 +18,12 @@ def stall_disk(cluster, leader):
     leader.submit([b"what waits for the disk"])
 
 
-def hand_over(cluster, leader):
-    leader.run(leader.hand_over)
+def transfer_leadership(cluster, leader):
+    leader.run(leader.transfer_leadership)
 
 
 def raise_term(cluster, leader):
-    leader.run(lambda: leader.raft.as_voter.adopt_term(leader.raft.term + 1))
+    leader.run(lambda: leader.raft._as_voter.adopt_term(leader.raft.term + 1))
 
 
 @pytest.mark.parametrize(
@@ -31,7 +31,7 @@ def raise_term(cluster, leader):
     [
         (cut_off, "it had no answer from a majority for 1.5 s"),
         (stall_disk, "its disk has not written anything for 1.5 s"),
-        (hand_over, "it handed leadership over to {successor}"),
+        (transfer_leadership, "it handed leadership over to {successor}"),
         (raise_term, "another node stood for election in a later term"),
     ],
 )

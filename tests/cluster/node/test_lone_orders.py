@@ -21,14 +21,14 @@ def busy_leader() -> MemoryNode:
 async def test_the_loop_writes_a_lone_order_over_zeros_after_the_entry_has_left():
     leader = busy_leader()
     done: list[str] = []
-    send = leader._transport.send
+    send = leader.transport.send
 
     def send_noted(peer, message):
         if isinstance(message, AppendEntries):
             done.append("send")
         return send(peer, message)
 
-    leader._transport.send, leader._transport.flush = send_noted, lambda: done.append("flush")
+    leader.transport.send, leader.transport.flush = send_noted, lambda: done.append("flush")
     leader.disk.on_operation = lambda operation, _name: done.append(operation)
     for node in leader.cluster_nodes.values():
         node._worker.held = []
@@ -49,10 +49,10 @@ async def test_the_mark_follows_when_no_order_does():
 async def test_only_one_mark_waits_for_a_thread_that_hangs():
     leader = busy_leader()
     leader._worker.held = []
-    leader._writer.measure()
+    leader.loop.writer.measure()
     for _ in range(10):
         leader._on_beat()
-    assert leader._writer._calls == [leader._folder.wal.mark]
+    assert leader.loop.writer._calls == [leader._folder.wal.mark]
 
 
 @pytest.mark.interpreted
@@ -61,12 +61,12 @@ async def test_only_one_mark_waits_for_a_thread_that_hangs():
 async def test_the_loop_leaves_a_disk_alone_that_has_hung_in_other_work(work, took_s, monkeypatch):
     leader = busy_leader()
     wal, now = leader._folder.wal, [0.0]
-    leader._writer.clock = lambda: now[-1]
+    leader.loop.writer.clock = lambda: now[-1]
     monkeypatch.setattr(type(wal), "write_zeros" if work == "zeros" else "compact", lambda *_: now.append(took_s))
     if work == "zeros":
         leader._write_zeros()
     else:
-        leader._writer.compact(1)
+        leader.loop.writer.compact(1)
     leader.execute(Tick())
     leader.execute(Tick())
     assert wal.lacks_mark == (took_s == 0)  # Only the loop writes a batch without a MARK.

@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from raftbook.basics.garbage_collector import LOOK_INTERVAL_S
+from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks
 from raftbook.cluster.node.pulse import BEATS_AFTER_WORK, Pulse
 
 
@@ -48,7 +48,7 @@ def looked_at():
 
 def test_it_beats_after_work_until_everything_young_was_looked_at_and_then_rests(looked_at):
     timers, beats = Timers(), []
-    pulse = Pulse(lambda: beats.append(None), timers.later)
+    pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     assert timers.waiting == []
     for _ in range(2):
         beats.clear()
@@ -65,7 +65,7 @@ def test_it_beats_after_work_until_everything_young_was_looked_at_and_then_rests
 
 def test_it_goes_on_while_there_is_work(looked_at):
     timers, beats = Timers(), []
-    pulse = Pulse(lambda: beats.append(None), timers.later)
+    pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     for _ in range(10):
         pulse.work()
         timers.come()

@@ -14,6 +14,7 @@ from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, L
 from raftbook.cluster.member.releases import BEFORE_LEVELS
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node import service as service_module
+from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.submissions import ENCODED_AT_ONCE
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
@@ -99,19 +100,16 @@ def make_service(
     storage = StorageFolder(FileDisk(folder, "os"), "test", "n1", start_ns)
     loop = asyncio.get_running_loop()
     use_clock(loop.time)
-    service = NodeService(
-        config,
-        "n1",
-        storage,
-        on_failure=failures.append,
-        random_source=random.Random(1),
+    host = Host(
+        halt=failures.append,
+        random=random.Random(1),
         clock=loop.time,
         wall_clock_ns=wall_clock_ns or WallClock(),
-        log_worker=InlineWorker(loop.call_soon),
+        log_worker=InlineWorker(loop.call_soon, loop.time),
         new_history=DirectHistory,
     )
     peers = Peers()
-    service.attach(peers)
+    service = NodeService(config, "n1", storage, lambda _: peers, host)
     return service, peers, failures
 
 
@@ -131,7 +129,7 @@ async def test_configured_instruments_come_before_orders_that_wait_already(tmp_p
 async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, monkeypatch):
     service, peers, failures = make_service(tmp_path, 1)
     done: list[str] = []
-    for owner, name in ((service._member, "step"), (peers, "flush"), (service._writer, "kick")):
+    for owner, name in ((service._member, "step"), (peers, "flush"), (service.loop.writer, "kick")):
         work = getattr(owner, name)
 
         def noted(name=name, work=work):
@@ -231,7 +229,7 @@ async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full
         service.on_connected(peer, Hello(PROTOCOL_VERSION, "test", peer, 1, False, 1))
     service.on_message("n2", AppendEntries(1, 0, 0, 0, ((1, b"\x01"),)))
     service.on_message("n2", NodeReport(1, "leader", "n2", 500, 500, 500, 0, "", True, False))
-    service._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
+    service.loop._measured(StorageFigures(free_bytes=0, reserve_bytes=0))
     await service.wait_joined(timeout_s=5.0)
     with pytest.raises(StorageFullError):
         await service.submissions.submit([ORDER], wait_s=0.0)
@@ -320,7 +318,7 @@ async def test_a_stall_of_an_idle_node_is_measured_from_its_beginning(tmp_path):
         asyncio.get_running_loop().stand_still(0.5)  # As a request that reads a large book.
         await asyncio.sleep(0.001)
         assert service.status().longest_stall_ms >= 480
-        service._timers.stalls.longest_s = 0.0
+        service.loop.timers.stalls.longest_s = 0.0
     await service.stop()
 
 
@@ -339,13 +337,13 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
         await service.submissions.submit([ORDER], wait_s=5.0)
         disk = service._folder.disk
         assert disk.reserve_bytes() == 1 << 20
-        service._snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
+        service.loop.snapshots.writer.start(1, 1, lambda: time.sleep(30) or b"")
         ballast = fill(tmp_path)
         await until(lambda: service.status().storage_full)
-        assert service._snapshots.writer.is_busy, "the reserve is whole, so there is no need yet"
+        assert service.loop.snapshots.writer.is_busy, "the reserve is whole, so there is no need yet"
         disk.create("other", may_use_reserve=True)
         disk.append("other", bytes(10_000), may_use_reserve=True)
-        await until(lambda: not service._snapshots.writer.is_busy)
+        await until(lambda: not service.loop.snapshots.writer.is_busy)
 
         ballast.unlink()
         await until(lambda: not service.status().storage_full)

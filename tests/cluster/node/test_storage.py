@@ -137,8 +137,7 @@ class TestLogWriter:
         wal.append(1, 1, b"entry")
         watch.is_due = True
         batch = wal.take_batch()
-        writer.write_here(batch)
-        wal.mark_durable(batch)
+        writer.write_here(batch, lambda *_: wal.mark_durable(batch))
         await writer.close()
         assert done == [("append", "MainThread"), ("sync", "MainThread"), ("append", "log-writer")]
         assert set(watch.threads) == {"log-writer"}

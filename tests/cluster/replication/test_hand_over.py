@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.cluster.replication.elections import HandOver, choose_successor
+from raftbook.cluster.replication.elections import LeadershipTransfer, choose_successor
 from raftbook.cluster.replication.network.messages import TermNotice, TimeoutNow, VoteReply, VoteRequest
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER
@@ -90,10 +90,10 @@ def wait_for_successor(cluster: SimulatedCluster, old: SimulatedNode, *, timeout
     return cluster.wait_for_leader(*others, timeout_s=timeout_s)
 
 
-def hand_over(cluster: SimulatedCluster, old: SimulatedNode) -> tuple[SimulatedNode, float]:
+def transfer_leadership(cluster: SimulatedCluster, old: SimulatedNode) -> tuple[SimulatedNode, float]:
     """The next leader, and for how long nobody was ready to propose."""
     began_at = cluster.scheduler.now
-    assert old.raft.as_leader.hand_over()
+    assert old.raft.transfer_leadership()
     new = wait_for_successor(cluster, old, timeout_s=LONGEST_GAP_S)
     return new, cluster.scheduler.now - began_at
 
@@ -139,23 +139,23 @@ class TestSuccessor:
     )
     def test_when_an_attempt_is_over(self, what, is_over, change):
         view = {"own_id": "n1", "term": 4, "leader": "n1", "connected": ("n2", "n3"), "now": 10.5} | change
-        assert HandOver("n2", 4, deadline=11.0).is_over(**view) == is_over
+        assert LeadershipTransfer("n2", 4, deadline=11.0).is_over(**view) == is_over
 
 
-class TestHandOver:
+class TestLeadershipTransfer:
     def test_the_successor_leads_at_once_in_the_next_term_without_pre_votes(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             term = old.raft.term
             recorder = Recorder(cluster)
-            new, gap_s = hand_over(cluster, old)
+            new, gap_s = transfer_leadership(cluster, old)
             assert gap_s < LONGEST_GAP_S
             assert new.raft.term == term + 1
             assert recorder.of(TimeoutNow) == [TimeoutNow(term)]
             requests = recorder.of(VoteRequest)
             assert [(request.pre_vote, request.handed_over) for request in requests] == [(False, True)] * 2
             cluster.settle()
-            assert not old.raft.as_leader.is_handing_over
+            assert not old.raft.is_transferring
             assert cluster.leaders == [new]
 
     @pytest.mark.parametrize("member_count", [2, 3, 5])
@@ -167,7 +167,7 @@ class TestHandOver:
             cluster.run_for(0.2)
             old = cluster.wait_for_leader()
             cluster.wait(lambda: old.raft.in_flight > 0)
-            new, gap_s = hand_over(cluster, old)
+            new, gap_s = transfer_leadership(cluster, old)
             assert gap_s < LONGEST_GAP_S
             cluster.run_for(0.2)
             assert cluster.leaders == [new]
@@ -177,8 +177,8 @@ class TestHandOver:
         with make_cluster() as cluster:
             first = cluster.settle()
             load = Load(cluster)
-            second, _gap_s = hand_over(cluster, first)
-            third, gap_s = hand_over(cluster, second)
+            second, _gap_s = transfer_leadership(cluster, first)
+            third, gap_s = transfer_leadership(cluster, second)
             assert gap_s < LONGEST_GAP_S
             assert third is not second
             load.end()
@@ -192,9 +192,9 @@ class TestHandOver:
             load = Load(cluster)
             for node in list(cluster.nodes.values()):
                 if node.leads:
-                    _new, gap_s = hand_over(cluster, node)
+                    _new, gap_s = transfer_leadership(cluster, node)
                     assert gap_s < LONGEST_GAP_S
-                    cluster.wait(lambda node=node: not node.raft.as_leader.is_handing_over)
+                    cluster.wait(lambda node=node: not node.raft.is_transferring)
                 term = cluster.wait_for_leader().raft.term
                 node.kill()
                 cluster.run_for(0.5)
@@ -217,8 +217,8 @@ class TestHandOver:
                 return True
 
             cluster.network.message_filter = note
-            assert old.raft.as_leader.hand_over()
-            successor = cluster.nodes[old.raft.as_leader.successor]
+            assert old.raft.transfer_leadership()
+            successor = cluster.nodes[old.raft._as_leader.successor]
             assert durable == []
             cluster.wait(lambda: bool(durable))
             assert durable == [index]
@@ -232,14 +232,14 @@ class TestHandOver:
             for follower in followers:
                 follower.stall_disk()
             index = old.propose(b"keeps the successor busy")
-            assert old.raft.as_leader.hand_over()
-            assert old.raft.as_leader.is_handing_over
-            assert not old.raft.as_leader.ready_to_propose
+            assert old.raft.transfer_leadership()
+            assert old.raft.is_transferring
+            assert not old.raft.ready_to_propose
             with pytest.raises(AssertionError):
                 old.propose(b"too late")
             old.submit([Load._order(1)])
             cluster.run_for(GIVE_UP_S / 2)
-            assert old.raft.as_leader.is_handing_over
+            assert old.raft.is_transferring
             assert old.status.last_index == index
             for follower in followers:
                 follower.resume_disk()
@@ -250,11 +250,11 @@ class TestHandOver:
         with make_cluster() as cluster:
             old = cluster.settle()
             recorder = Recorder(cluster, losing(TimeoutNow))
-            assert old.raft.as_leader.hand_over()
-            successor = old.raft.as_leader.successor
+            assert old.raft.transfer_leadership()
+            successor = old.raft._as_leader.successor
             cluster.run_for(0.1)
-            assert old.raft.as_leader.hand_over()
-            assert old.raft.as_leader.successor == successor
+            assert old.raft.transfer_leadership()
+            assert old.raft._as_leader.successor == successor
             assert len(recorder.of(TimeoutNow)) == 1
 
     @pytest.mark.parametrize(("member_count", "down"), [(3, 1), (5, 2)])
@@ -265,7 +265,7 @@ class TestHandOver:
                 node.kill()
             cluster.run_for(0.5)
             recorder = Recorder(cluster)
-            new, gap_s = hand_over(cluster, old)
+            new, gap_s = transfer_leadership(cluster, old)
             assert gap_s < LONGEST_GAP_S
             granted = VoteReply(new.raft.term, granted=True, pre_vote=False)
             assert recorder.of(VoteReply, sender=old.node_id) == [granted]
@@ -276,14 +276,14 @@ class TestWhoCannot:
         with make_cluster() as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader):
-                assert not follower.raft.as_leader.hand_over()
-                assert not follower.raft.as_leader.is_handing_over
+                assert not follower.raft.transfer_leadership()
+                assert not follower.raft.is_transferring
 
     def test_a_single_node_has_nobody(self):
         with make_cluster(member_count=1) as cluster:
             node = cluster.wait_for_leader()
-            assert not node.raft.as_leader.hand_over()
-            assert node.raft.as_leader.ready_to_propose
+            assert not node.raft.transfer_leadership()
+            assert node.raft.ready_to_propose
 
     def test_without_connections_there_is_nobody(self):
         with make_cluster() as cluster:
@@ -292,14 +292,14 @@ class TestWhoCannot:
                 follower.kill()
             cluster.run_for(0.1)
             assert leader.leads
-            assert not leader.raft.as_leader.hand_over()
-            assert leader.raft.as_leader.ready_to_propose
+            assert not leader.raft.transfer_leadership()
+            assert leader.raft.ready_to_propose
 
     def test_a_leader_to_which_nobody_has_spoken_yet_knows_nobody(self):
         with make_cluster() as cluster:
             cluster.wait(lambda: bool(cluster.leaders))
             (leader,) = cluster.leaders
-            assert not leader.raft.as_leader.hand_over()
+            assert not leader.raft.transfer_leadership()
             cluster.settle()
 
     def test_a_learner_is_nobody(self):
@@ -316,7 +316,7 @@ class TestWhoCannot:
             cluster.run_for(0.5)
             assert leader.leads
             assert not wiped.is_voter
-            assert not leader.raft.as_leader.hand_over()
+            assert not leader.raft.transfer_leadership()
 
     def test_one_that_hangs_is_passed_over(self):
         with make_cluster() as cluster:
@@ -325,7 +325,7 @@ class TestWhoCannot:
             hangs.pause()
             cluster.run_for(0.6)
             assert hangs.node_id in cluster.network.connected(leader.node_id)
-            new, gap_s = hand_over(cluster, leader)
+            new, gap_s = transfer_leadership(cluster, leader)
             assert new is other
             assert gap_s < LONGEST_GAP_S
 
@@ -338,14 +338,14 @@ class TestInVain:
             term = leader.raft.term
             Recorder(cluster, losing(TimeoutNow))
             began_at = cluster.scheduler.now
-            assert leader.raft.as_leader.hand_over()
-            cluster.wait(lambda: not leader.raft.as_leader.is_handing_over)
+            assert leader.raft.transfer_leadership()
+            cluster.wait(lambda: not leader.raft.is_transferring)
             assert GIVE_UP_S <= cluster.scheduler.now - began_at < GIVE_UP_S + 0.02
-            assert leader.raft.as_leader.ready_to_propose
+            assert leader.raft.ready_to_propose
             assert leader.raft.term == term
             cluster.run_for(0.5)
             cluster.network.message_filter = None
-            new, _gap_s = hand_over(cluster, leader)
+            new, _gap_s = transfer_leadership(cluster, leader)
             assert new.raft.term == term + 1
             load.end()
 
@@ -367,13 +367,13 @@ class TestInVain:
 
             cluster.network.message_filter = die
             began_at = cluster.scheduler.now
-            assert leader.raft.as_leader.hand_over()
-            cluster.wait(lambda: bool(asked) and not leader.raft.as_leader.is_handing_over)
+            assert leader.raft.transfer_leadership()
+            cluster.wait(lambda: bool(asked) and not leader.raft.is_transferring)
             # A process that dies is known by its connection; a machine without power only by its silence.
             assert cluster.scheduler.now - began_at < (GIVE_UP_S + 0.02 if loses_power else 0.1)
-            assert leader.raft.as_leader.ready_to_propose
+            assert leader.raft.ready_to_propose
             cluster.network.message_filter = None
-            new, _gap_s = hand_over(cluster, leader)
+            new, _gap_s = transfer_leadership(cluster, leader)
             assert new is not asked[0]
             asked[0].start()
             load.end()
@@ -385,8 +385,8 @@ class TestInVain:
             leader = cluster.settle()
             load = Load(cluster)
             cluster.run_for(0.1)
-            assert leader.raft.as_leader.hand_over()
-            successor = cluster.nodes[leader.raft.as_leader.successor]
+            assert leader.raft.transfer_leadership()
+            successor = cluster.nodes[leader.raft._as_leader.successor]
 
             def die(_sender: str, _receiver: str, message: Message) -> bool:
                 if isinstance(message, at) and successor.is_running:
@@ -396,7 +396,7 @@ class TestInVain:
             cluster.network.message_filter = die
             cluster.wait(lambda: not successor.is_running)
             cluster.wait_for_leader(timeout_s=2.0)
-            cluster.wait(lambda: not leader.raft.as_leader.is_handing_over, timeout_s=GIVE_UP_S)
+            cluster.wait(lambda: not leader.raft.is_transferring, timeout_s=GIVE_UP_S)
             successor.start()
             load.end()
 
@@ -415,8 +415,8 @@ class TestInVain:
                 return True
 
             cluster.network.message_filter = cut_off
-            assert leader.raft.as_leader.hand_over()
-            cluster.wait(lambda: bool(asked) and leader.raft.as_leader.ready_to_propose, timeout_s=GIVE_UP_S + 0.1)
+            assert leader.raft.transfer_leadership()
+            cluster.wait(lambda: bool(asked) and leader.raft.ready_to_propose, timeout_s=GIVE_UP_S + 0.1)
             assert leader.raft.term == term
             # What was asked of it is under way and arrives with the heal: it stands with an old log, and cannot win.
             cluster.run_for(0.3)
@@ -430,12 +430,12 @@ class TestInVain:
             leader = cluster.settle()
             load = Load(cluster)
             cluster.run_for(0.1)
-            assert leader.raft.as_leader.hand_over()
+            assert leader.raft.transfer_leadership()
             cluster.run_for(0.004 * seed)
             cluster.network.cut_off(leader.node_id)
             wait_for_successor(cluster, leader, timeout_s=2.0)
             cluster.run_for(2.0)
-            assert not leader.raft.as_leader.is_handing_over
+            assert not leader.raft.is_transferring
             assert not leader.leads
             cluster.network.heal_all()
             load.end()
@@ -497,8 +497,8 @@ class TestTimeoutNow:
         with make_cluster() as cluster:
             old = cluster.settle()
             recorder = Recorder(cluster)
-            assert old.raft.as_leader.hand_over()
-            successor = cluster.nodes[old.raft.as_leader.successor]
+            assert old.raft.transfer_leadership()
+            successor = cluster.nodes[old.raft._as_leader.successor]
             successor.stall_disk()
             cluster.wait(lambda: successor.raft._core.role == CANDIDATE)
             cluster.run_for(0.1)
@@ -511,7 +511,7 @@ class TestTimeoutNow:
             assert recorder.of(VoteReply) == []
             for node in cluster.others(successor):
                 node.resume_disk()
-            cluster.wait(lambda: successor.raft.as_leader.ready_to_propose)
+            cluster.wait(lambda: successor.raft.ready_to_propose)
 
     def test_only_a_vote_is_given_at_a_leaders_wish_and_no_pre_vote(self):
         with make_cluster() as cluster:
@@ -527,7 +527,7 @@ class TestTimeoutNow:
     def test_a_later_election_of_the_successors_own_is_an_ordinary_one(self):
         with make_cluster() as cluster:
             old = cluster.settle()
-            new, _gap_s = hand_over(cluster, old)
+            new, _gap_s = transfer_leadership(cluster, old)
             cluster.settle()
             recorder = Recorder(cluster)
             cluster.network.cut_off(new.node_id)

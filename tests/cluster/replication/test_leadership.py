@@ -53,7 +53,7 @@ class TestComingBack:
             cluster.network.heal_all()
             for _ in range(100):
                 cluster.run_for(0.02)
-                assert leader.raft.as_leader.ready_to_propose
+                assert leader.raft.ready_to_propose
             cluster.settle()
             assert leader.raft.term == term
 

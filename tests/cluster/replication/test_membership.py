@@ -108,7 +108,7 @@ class TestNextStep:
                 "123",
                 "23",
                 {2: ABLE, 3: ABLE},
-                VoterStep(hands_over=True, reason="n1 loses its vote when another node leads"),
+                VoterStep(transfers_leadership=True, reason="n1 loses its vote when another node leads"),
             ),
         ],
     )
@@ -182,14 +182,14 @@ def change(cluster: SimulatedCluster, numbers: str) -> SimulatedNode:
     voters = ids(numbers)
 
     def is_done() -> bool:
-        leader = next((node for node in cluster.leaders if node.raft.as_leader.may_propose_voters), None)
+        leader = next((node for node in cluster.leaders if node.raft.may_propose_voters), None)
         if leader is None:
             return False
-        step = next_step(leader.node_id, leader.raft.voters, voters, leader.raft.as_leader.followers())
+        step = next_step(leader.node_id, leader.raft.voters, voters, leader.raft.followers())
         if step.voters is not None:
-            leader.run(lambda: leader.raft.as_leader.propose_voters(step.voters))
-        elif step.hands_over:
-            leader.run(leader.hand_over)
+            leader.run(lambda: leader.raft.propose_voters(step.voters))
+        elif step.transfers_leadership:
+            leader.run(leader.transfer_leadership)
         elif step.reason and leader.raft.in_flight == 0:
             # An observer's disk is trusted after an entry that was committed without its help.
             leader.propose(b"tick")
@@ -202,7 +202,7 @@ def change(cluster: SimulatedCluster, numbers: str) -> SimulatedNode:
 def gain_trust(cluster: SimulatedCluster, leader: SimulatedNode) -> None:
     """Every node can get a vote now."""
     cluster.settle()
-    while not all(follower.is_trusted for follower in leader.raft.as_leader.followers().values()):
+    while not all(follower.is_trusted for follower in leader.raft.followers().values()):
         cluster.wait_applied(leader.propose(b"tick"))
 
 
@@ -286,7 +286,7 @@ class TestVoters:
 
             def trade() -> None:
                 for leader in cluster.leaders:
-                    if leader.raft.as_leader.ready_to_propose:
+                    if leader.raft.ready_to_propose:
                         leader.propose(b"%d" % len(executed_at))
                         executed_at.append(cluster.scheduler.now)
                 if is_trading:
@@ -313,7 +313,7 @@ class TestVoters:
             others = [cluster.nodes[node_id] for node_id in ids("123") if node_id != old.node_id]
             cluster.network.cut_off(old.node_id)
             removed = {*old.raft.voters} - {others[0].node_id}
-            old.raft.as_leader.propose_voters(tuple(sorted(removed)) if numbers == "12" else ids("1234"))
+            old.raft.propose_voters(tuple(sorted(removed)) if numbers == "12" else ids("1234"))
             assert len(old.raft.voters) == len(numbers)
             new = cluster.wait_for_leader(*(node.node_id for node in others))
             cluster.wait_applied(new.propose(b"kept"), *(node.node_id for node in others))
@@ -328,7 +328,7 @@ class TestVoters:
             old = cluster.settle()
             removed, third = cluster.others(old)
             cluster.network.cut_off(old.node_id, third.node_id)
-            old.raft.as_leader.propose_voters(tuple(sorted((old.node_id, third.node_id))))
+            old.raft.propose_voters(tuple(sorted((old.node_id, third.node_id))))
             cluster.run_for(0.2)
             old.kill()
             new = cluster.wait_for_leader(removed.node_id, third.node_id, timeout_s=2.0)
@@ -391,7 +391,7 @@ class TestTwoLeadersInTurn:
         fourth, *others = cluster.others(first, fifth, sixth)
         part = {first.node_id, fifth.node_id}
         cluster.network.message_filter = lambda sender, receiver, _: (sender in part) == (receiver in part)
-        first.raft.as_leader.propose_voters(ids("12345"))
+        first.raft.propose_voters(ids("12345"))
 
         def passes(sender: str, receiver: str, message: Message) -> bool:
             """The fourth votes, but does not stand, and gets nothing."""
@@ -404,8 +404,8 @@ class TestTwoLeadersInTurn:
         cluster.network.message_filter = passes
         cluster.wait(lambda: any(node.leads for node in others))
         second = next(node for node in others if node.leads)
-        if second.raft.as_leader.may_propose_voters:
-            second.raft.as_leader.propose_voters(ids("12346"))
+        if second.raft.may_propose_voters:
+            second.raft.propose_voters(ids("12346"))
         cluster.run_for(0.2)
         part.add(fourth.node_id)
         cluster.network.message_filter = lambda sender, receiver, _: (sender in part) == (receiver in part)

@@ -164,7 +164,7 @@ class TestElections:
     def test_a_late_pre_vote_makes_no_leader_stand_again(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
-            leader.raft.as_voter._pre_ballot.open(leader.raft.term + 1, leader.node_id, leader.raft.voters)
+            leader.raft._as_voter._pre_ballot.open(leader.raft.term + 1, leader.node_id, leader.raft.voters)
             other = cluster.others(leader)[0].node_id
             leader.raft.received(other, VoteReply(leader.raft.term + 1, granted=True, pre_vote=True))
             term = leader.raft.term
@@ -284,7 +284,7 @@ class TestReplication:
         with make_cluster() as cluster:
             leader = cluster.settle()
             done: list[str] = []
-            for owner, name in ((leader.raft.as_leader._transport, "flush"), (leader.raft._applier._replica, "apply")):
+            for owner, name in ((leader.raft._as_leader._transport, "flush"), (leader.raft._applier._replica, "apply")):
                 work = getattr(type(owner), name)
 
                 def noted(self, *arguments, owner=owner, name=name, work=work):
@@ -395,7 +395,7 @@ class TestReplication:
             peer = cluster.others(leader)[0].node_id
             indexes = [leader.propose(b"%d" % number) for number in range(20)]
             cluster.wait_applied(indexes[-1])
-            progress = leader.raft.as_leader._replicator.progress(peer)
+            progress = leader.raft._as_leader._replicator.progress(peer)
             before = (progress.match_index, progress.next_index)
             recorder = Recorder(cluster)
             for match_index in (1, indexes[5], indexes[-1], 1):

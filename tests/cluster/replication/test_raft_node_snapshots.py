@@ -52,7 +52,7 @@ class TestSnapshots:
             used_bytes = sum(len(data) for data in away.disk.contents().values())
             away.disk.capacity_bytes = used_bytes + 100
             away.start()
-            cluster.wait(lambda: away.raft.as_follower.lacks_space_bytes > 0)
+            cluster.wait(lambda: away.raft.lacks_space_bytes > 0)
             assert not away.member.storage_full
             away.disk.capacity_bytes = None
             cluster.wait(lambda: bool(away.restored_at), timeout_s=2 * snapshot_transfer.PROBE_AFTER_S)
@@ -211,7 +211,7 @@ class TestSnapshots:
 
 
 def _first_offered(leader: SimulatedNode) -> int:
-    (transfer,) = leader.raft.as_leader._sender._outgoing.values()
+    (transfer,) = leader.raft._as_leader._sender._outgoing.values()
     return transfer.info.index
 
 
@@ -229,8 +229,8 @@ class TestInstallation:
         follower.kill()
         follower.wipe()
         follower.start()
-        cluster.wait(lambda: follower.raft.as_follower.installation is not None)
-        installation = follower.raft.as_follower.installation
+        cluster.wait(lambda: follower.raft.installation is not None)
+        installation = follower.raft.installation
         assert installation is not None
         assert follower.restored_at == []
         return leader, follower, installation
@@ -240,7 +240,7 @@ class TestInstallation:
             leader, follower, installation = self.begin(cluster)
             index = leader.propose(b"meanwhile")
             cluster.wait_applied(index, leader.node_id)
-            assert follower.raft.as_follower.installation is installation
+            assert follower.raft.installation is installation
             assert follower.raft.leader == leader.node_id
             cluster.wait(lambda: bool(follower.restored_at))
             assert follower.restored_at == [installation.info.index]
@@ -296,9 +296,9 @@ class TestInstallation:
             installation = Installation(info, follower._folder.snapshots, follower.member._replica)
             follower._folder.snapshots.write(info.index, info.term, leader.state.to_snapshot())
             follower._folder.snapshots.accept(info.index, info.term)
-            follower.raft.as_follower.installation = installation
+            follower.raft._as_follower.installation = installation
             last = follower.status.last_index
-            follower.member.raft.as_follower.install(installation)
+            follower.member.raft.install(installation)
             assert follower.restored_at == []
             assert follower.status.last_index == last
             cluster.settle()
@@ -318,7 +318,7 @@ class TestInstallation:
             (name,) = (name for name in follower.disk.names() if name.startswith("incoming"))
             data = follower.disk.read(name)
             follower.disk.put(name, data[:-1] + bytes([data[-1] ^ 1]))
-            cluster.wait(lambda: follower.raft.as_follower.installation not in (installation, None))
+            cluster.wait(lambda: follower.raft.installation not in (installation, None))
             assert follower.restored_at == []
             cluster.wait(lambda: bool(follower.restored_at))
             assert cluster.protocol_errors == 0
@@ -343,7 +343,7 @@ class TestInstallation:
             other = SnapshotChunk(leader.raft.term, installation.info.index + 7, 1, 100, bytes(32), 0, bytes(10))
             recorder = Recorder(cluster)
             follower.raft.received(leader.node_id, other)
-            assert follower.raft.as_follower.installation is installation
+            assert follower.raft.installation is installation
             cluster.wait(lambda: bool(follower.restored_at))
             assert [reply for reply in recorder.of(SnapshotReply) if reply.index == other.index] == []
             cluster.settle()
@@ -357,7 +357,7 @@ class TestInstallation:
             fill(cluster, old)
             compact(cluster, old)
             follower.start()
-            cluster.wait(lambda: follower.raft.as_follower.installation is not None)
+            cluster.wait(lambda: follower.raft.installation is not None)
             index = [old.propose(b"meanwhile") for _ in range(40)][-1]
             cluster.wait_applied(index, new.node_id)
             compact(cluster, new)
@@ -366,15 +366,15 @@ class TestInstallation:
             cluster.wait(lambda: any(chunk.index == index for chunk in recorder.of(SnapshotChunk)))
             assert follower.restored_at == []
             cluster.wait(lambda: bool(follower.restored_at), timeout_s=10 * self.LONG)
-            cluster.wait(lambda: follower.raft.as_follower.installation is not None, timeout_s=0.7)
-            assert follower.raft.as_follower.installation.info.index == index
+            cluster.wait(lambda: follower.raft.installation is not None, timeout_s=0.7)
+            assert follower.raft.installation.info.index == index
 
     def test_power_lost_while_it_is_prepared(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, _installation = self.begin(cluster)
             follower.lose_power()
             follower.start()
-            assert follower.raft.as_follower.installation is None
+            assert follower.raft.installation is None
             cluster.wait(lambda: bool(follower.restored_at))
             cluster.settle()
 

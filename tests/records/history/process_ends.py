@@ -65,7 +65,9 @@ class Node:
 def history(folder, *, most_bytes=1 << 30, room_bytes=0, keep_days=0):
     own, other = socket.socketpair()
     settings = Settings(str(folder), False, most_bytes, room_bytes, keep_days)
-    thread = threading.Thread(target=HistoryProcess(other, settings, os.getppid(), TermsCache()).run)
+    thread = threading.Thread(
+        target=HistoryProcess(other.sendall, settings, TermsCache()).run, args=(other, os.getppid())
+    )
     thread.start()
     own.settimeout(20)
     try:

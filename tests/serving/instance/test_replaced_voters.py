@@ -195,7 +195,7 @@ async def test_a_damaged_handover_in_the_folder_of_an_instance_is_reported(venue
 
 
 def restarted(node):
-    return HandoverKeeper(node.signer, node._folder, node._transport, node.state, node._writer.call, node.jobs)
+    return HandoverKeeper(node.signer, node._folder, node.transport, node.state, node.loop.writer.call, node.jobs)
 
 
 async def test_a_node_has_its_handovers_after_a_restart_and_starts_with_a_damaged_file(venue):
@@ -238,7 +238,7 @@ async def test_a_peer_cannot_push_the_chain_out_with_false_handovers(venue, clie
 
 async def test_a_peer_of_an_older_release_gets_no_handovers(venue):
     node, sent = venue.leader, []
-    send, node._transport.send = node._transport.send, lambda *one: sent.append(one) or send(*one)
+    send, node.transport.send = node.transport.send, lambda *one: sent.append(one) or send(*one)
     node._handover_keeper.connected("n3", Hello(SIGNING_VERSION - 1, "test", "n3", 1, False, 1))
     replace_disks(venue, "n2")
     assert {peer for peer, message in sent if isinstance(message, HandoverNotice)} == {"n2"}

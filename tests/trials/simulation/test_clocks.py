@@ -41,9 +41,9 @@ def assert_goes_on(cluster):
 
 
 def hand_over_to(cluster, node):
-    while not node.raft.as_leader.ready_to_propose:
+    while not node.raft.ready_to_propose:
         leader = cluster.settle()
-        leader.run(leader.hand_over)
+        leader.run(leader.transfer_leadership)
         cluster.run_for(1.0)
 
 

@@ -199,7 +199,7 @@ def test_a_successor_may_begin_a_term_after_the_leader_that_asked_it_has_stepped
         cluster.run_for(cluster.settings.raft.fallback_timeout_s - 0.2)
         cluster.network.link_delay_s[leader.node_id, successor.node_id] = (0.3, 0.3)
         term = leader.raft.term
-        leader.hand_over()
+        leader.transfer_leadership()
         cluster.wait(lambda: not leader.leads)
         assert successor.raft.term == term
         cluster.wait(lambda: successor.raft.term > term)

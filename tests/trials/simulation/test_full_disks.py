@@ -216,12 +216,12 @@ def test_a_snapshot_that_finds_no_space_is_sent_again_when_there_is_some(comes_t
         cluster.run_for(3.0)
         assert len(recorder.of(SnapshotChunk)) == sent, "the leader does not try in vain all the time"
         assert follower.is_running
-        assert follower.raft.as_follower.lacks_space_bytes == snapshot_bytes
+        assert follower.raft.lacks_space_bytes == snapshot_bytes
 
         follower.disk.on_operation = None
         empty(cluster, follower)
         cluster.settle()
-        assert follower.raft.as_follower.lacks_space_bytes == 0
+        assert follower.raft.lacks_space_bytes == 0
         assert follower.restored_at != []
 
 
@@ -242,13 +242,13 @@ def test_who_had_no_space_for_a_snapshot_takes_the_entries_of_another_leader():
 
         follower.disk.on_operation = interfere
         follower.start()
-        cluster.wait(lambda: follower.raft.as_follower.lacks_space_bytes > 50)
+        cluster.wait(lambda: follower.raft.lacks_space_bytes > 50)
         follower.disk.on_operation = None
         cluster.wait(lambda: hears_that_full(other, follower))
         assert other.journal.base_index == 0
-        leader.hand_over()
+        leader.transfer_leadership()
         cluster.wait(lambda: other.leads)
-        cluster.wait(lambda: follower.raft.as_follower.lacks_space_bytes == 0)
+        cluster.wait(lambda: follower.raft.lacks_space_bytes == 0)
         file_bytes = follower.disk.used_bytes() - follower.disk.reserve_bytes()
         follower.disk.capacity_bytes = file_bytes + 2 * margin_bytes + margin_bytes // 8 + 1_000
         cluster.wait(lambda: not follower.member.storage_full)

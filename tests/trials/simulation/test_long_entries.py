@@ -43,7 +43,7 @@ def test_an_entry_that_takes_seconds_keeps_the_leader(monkeypatch, leader_s, fol
 
         def stand_still(node, duration_s):
             def go_on():
-                node.raft.as_voter.stood_still(duration_s)
+                node.raft.stood_still(duration_s)
                 node.resume()
 
             node.is_paused = True

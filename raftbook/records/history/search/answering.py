@@ -21,7 +21,7 @@ from raftbook.records.history.questions import (
     FindRoom,
     FindStretch,
     FindWindows,
-    Question,
+    Query,
 )
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
@@ -34,7 +34,7 @@ from raftbook.records.history.search.totals import find_came_in, find_fees
 from raftbook.records.history.store import Reader
 
 
-def answer(reader: Reader, question: Question) -> Steps[object]:
+def answer(reader: Reader, question: Query) -> Steps[object]:
     """Search in the history as `reader` sees it."""
     match question:
         case Find():

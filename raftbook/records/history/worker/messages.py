@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from raftbook.records.history.money.terms import TermGroups
-from raftbook.records.history.questions import Items, Question
+from raftbook.records.history.questions import Items, Query
 from raftbook.records.history.selection import items_of
 
 _LENGTH_BYTES: Final = 4
@@ -60,7 +60,7 @@ class Ask(Struct, frozen=True, array_like=True, tag=2):
     """The answer has the same `number`. It knows all that was told before."""
 
     number: int
-    question: Question
+    question: Query
 
 
 class Sync(Struct, frozen=True, array_like=True, tag=3):

@@ -108,10 +108,17 @@ class _Search(NamedTuple):
 
 
 class HistoryProcess:
-    def __init__(self, connection: socket.socket, settings: Settings, node_process_id: int, terms: TermsCache) -> None:
-        self._connection = connection
-        self._selector = selectors.DefaultSelector()
-        self._selector.register(connection, selectors.EVENT_READ)
+    """`run` drives it from a socket. The simulator calls `receive` and `take_turn` instead."""
+
+    def __init__(
+        self,
+        write: Callable[[bytes], None],
+        settings: Settings,
+        terms: TermsCache,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._write = write
+        self._clock = clock
         self._failing: set[Job] = set()
         self._terms = terms
         self._filled = Filled(0.0)
@@ -119,7 +126,6 @@ class HistoryProcess:
         self._limits = Limits(settings)
         self._path = Path(settings.folder) / HISTORY_NAME
         self._copy_path = self._path.with_name(_COPY_NAME)
-        self._node_process_id = node_process_id
         self._frames = Frames()
         self._received: deque[bytes] = deque()
         """Messages that were read, and not carried out yet."""
@@ -137,34 +143,55 @@ class HistoryProcess:
         self._tidies_at = 0.0
         self._conversion_notice = ""
         self._trouble = ""
-        self._is_busy = True
         self._looked_at = 0.0
         self._store: Store | None = None
         self._file_id = 0
 
-    def run(self) -> None:
+    def run(self, connection: socket.socket, node_process_id: int) -> None:
         """Returns when the node has ended."""
-        while self._receive():
-            self._is_busy = True
-            try:
-                with refusing_damage():
-                    self._is_busy = self._work()
-            except sqlite3.OperationalError as error:
-                self._tell_trouble(f"{error}: {self._path}")
-            except ConnectionError:
-                raise
-            except OSError as error:
-                self._tell_trouble(f"{error.strerror}: {self._path}")
-            except DamagedFileError as error:
-                self._remove(f"is damaged ({error}); check the disk")
-            else:
-                self._tell_trouble("")
+        is_busy = True
+        with selectors.DefaultSelector() as selector:
+            selector.register(connection, selectors.EVENT_READ)
+            while True:
+                end_if_orphaned(node_process_id)
+                if self._trouble:
+                    time.sleep(_WAIT_S)  # The node keeps what it says meanwhile.
+                elif selector.select(0.0 if is_busy else _WAIT_S) and not self.receive(
+                    connection.recv(_RECEIVED_BYTES)
+                ):
+                    break
+                is_busy = self.take_turn()
+        self.close()
+
+    def receive(self, data: bytes) -> bool:
+        """No `data` means that the node has ended. Returns False when the process should end too."""
+        self._received.extend(self._frames.feed(data))
+        return bool(data or self._received)
+
+    def take_turn(self) -> bool:
+        """Returns whether there may be more to do at once."""
+        try:
+            with refusing_damage():
+                is_busy = self._work()
+        except sqlite3.OperationalError as error:
+            self._tell_trouble(f"{error}: {self._path}")
+        except ConnectionError:
+            raise
+        except OSError as error:
+            self._tell_trouble(f"{error.strerror}: {self._path}")
+        except DamagedFileError as error:
+            self._remove(f"is damaged ({error}); check the disk")
+        else:
+            self._tell_trouble("")
+            return is_busy
+        return not self._trouble
+
+    def close(self) -> None:
         self._close()
         self._later.close()
-        self._selector.close()
 
     def _send(self, message: FromHistory) -> None:
-        self._connection.sendall(frame(message))
+        self._write(frame(message))
 
     def _tell_job(self, job: Job, cause: str = "") -> None:
         """Without a `cause`, the job has succeeded."""
@@ -187,19 +214,6 @@ class HistoryProcess:
         if reason != self._trouble:
             self._trouble = reason
             self._send(Trouble(reason))
-
-    def _receive(self) -> bool:
-        """Read what has come. If there is nothing else to do, wait for it. False when the node has ended."""
-        end_if_orphaned(self._node_process_id)
-        if self._trouble:
-            # The node keeps what it says meanwhile.
-            time.sleep(_WAIT_S)
-            return True
-        if not self._selector.select(0.0 if self._is_busy else _WAIT_S):
-            return True
-        data = self._connection.recv(_RECEIVED_BYTES)
-        self._received.extend(self._frames.feed(data))
-        return bool(data or self._received)
 
     @property
     def _is_held_up(self) -> bool:
@@ -249,9 +263,9 @@ class HistoryProcess:
         if self._mending is not None and not self._limits.has_room():
             self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
             self._tell_job(Job.HISTORY_COPY, "the disk has no room for the copy; free some space")
-        until = time.monotonic() + _TURN_S
+        until = self._clock() + _TURN_S
         while self._limits.enforce(store):
-            if time.monotonic() > until:
+            if self._clock() > until:
                 return True
         if _size_of(self._path) > self._limits.database_bytes(store) >= store.file_bytes():
             store.checkpoint()
@@ -259,7 +273,7 @@ class HistoryProcess:
 
     def _tidy(self, store: Store) -> bool:
         """Take one step of work on the index. Returns whether there may be more to do."""
-        now = time.monotonic()
+        now = self._clock()
         if now < self._tidies_at:
             return False
         self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
@@ -294,7 +308,7 @@ class HistoryProcess:
     # The file.
 
     def _opened(self) -> Store:
-        now = time.monotonic()
+        now = self._clock()
         if self._store is not None and now - self._looked_at > _WAIT_S:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
@@ -354,7 +368,7 @@ class HistoryProcess:
 
     def _settle(self, store: Store, doubt: Doubt) -> bool:
         """Drop what the log does not confirm. Returns False if it must wait for more evidence."""
-        now = time.monotonic()
+        now = self._clock()
         while self._asked and now > self._asked[0].at + _GIVE_UP_S:
             self._asked.popleft()
         verdict = doubt.verdict(store, is_awaited=bool(self._asked) and now >= self._asked[0].at + _AWAIT_LOG_S)
@@ -394,7 +408,7 @@ class HistoryProcess:
         if isinstance(message, Told):
             self._hear(store, message, body)
         elif isinstance(message, Ask):
-            self._asked.append(_Asked(message, time.monotonic()))
+            self._asked.append(_Asked(message, self._clock()))
         elif isinstance(message, Forget):
             self._forget(message.number)
         elif isinstance(message, AgreedTime):
@@ -492,9 +506,9 @@ class HistoryProcess:
         if self._missing is not None:
             return False
         if mending is None:
-            if time.monotonic() < self._mends_at:
+            if self._clock() < self._mends_at:
                 return False
-            self._mends_at = time.monotonic() + _ASK_AGAIN_S
+            self._mends_at = self._clock() + _ASK_AGAIN_S
             if self._limits.needs_copy(store):
                 self._begin_mending(store, Span(0, 0))
             elif not gaps:
@@ -517,7 +531,7 @@ class HistoryProcess:
         if self._limits.has_room(size_bytes):
             self._mending = Mending(store, self._open(self._copy_path, like=store), gap)
         else:
-            self._mends_at = time.monotonic() + _MEND_AGAIN_S
+            self._mends_at = self._clock() + _MEND_AGAIN_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
             self._send(Notice(event, {"size_bytes": size_bytes, "fix": "free some space on the disk"}))
             self._tell_job(Job.HISTORY_COPY, f"the disk has no room for {size_bytes:,} more bytes; free some space")
@@ -529,7 +543,7 @@ class HistoryProcess:
             _delete(self._copy_path)
         if self._missing is not None and not self._missing.is_urgent:
             self._missing = None
-        self._mends_at = time.monotonic() + pause_s
+        self._mends_at = self._clock() + pause_s
 
     def _replace_file(self, mending: Mending) -> None:
         assert self._store is not None
@@ -551,12 +565,12 @@ class HistoryProcess:
         if mending.gap.after < mending.gap.up_to:
             self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
         else:
-            self._mends_at = time.monotonic() + _MEND_AGAIN_S
+            self._mends_at = self._clock() + _MEND_AGAIN_S
 
     # Searches.
 
     def _begin_search(self, store: Store, asked: _Asked) -> None:
-        if time.monotonic() > asked.at + _GIVE_UP_S:
+        if self._clock() > asked.at + _GIVE_UP_S:
             return
         reader = store.connect()
         self._searches.append(_Search(asked, answer(reader, asked.ask.question), reader))
@@ -569,8 +583,8 @@ class HistoryProcess:
 
     def _search(self) -> None:
         """Each search has its turn."""
-        until = time.monotonic() + _TURN_S
-        while self._searches and (now := time.monotonic()) < until:
+        until = self._clock() + _TURN_S
+        while self._searches and (now := self._clock()) < until:
             search = self._searches.popleft()  # If it fails, it is not tried again.
             try:
                 next(search.steps)
@@ -648,7 +662,7 @@ def _lock_and_run(connection: socket.socket, settings: Settings, node_process_id
         end_if_orphaned(node_process_id)
         with socket.socket(fileno=socket.recv_fds(connection, 1, 1)[1][0]) as for_terms:
             terms = TermsCache(partial(_ask_for_terms, for_terms))
-            HistoryProcess(connection, settings, node_process_id, terms).run()
+            HistoryProcess(connection.sendall, settings, terms).run(connection, node_process_id)
 
 
 if __name__ == "__main__":

@@ -82,7 +82,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         candidates = [self.nodes[node_id] for node_id in among or self.nodes]
 
         def ready() -> list[SimulatedNode]:
-            return [node for node in candidates if node.is_running and node.raft.as_leader.ready_to_propose]
+            return [node for node in candidates if node.is_running and node.raft.ready_to_propose]
 
         self.wait(lambda: bool(ready()), timeout_s=timeout_s)
         return max(ready(), key=lambda node: node.raft.term)
@@ -113,7 +113,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
             return False
         if any(node.raft.in_flight or node.is_paused or node.is_disk_stalled for node in nodes):
             return False
-        if sum(node.raft.as_leader.ready_to_propose for node in nodes) != 1:
+        if sum(node.raft.ready_to_propose for node in nodes) != 1:
             return False
         statuses = [node.status for node in nodes]
         return (

@@ -81,7 +81,7 @@ class Invariants:
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
         self._highest_term = 0
-        self._handed_over: set[tuple[str, int]] = set()
+        self._transfers: set[tuple[str, int]] = set()
         """(node, term): a leader has asked the node to begin this term."""
         self._committed_index = 0
         """The highest of which a leader has said that it is committed."""
@@ -172,7 +172,7 @@ class Invariants:
         if raft.term > self._highest_term:
             self._highest_term = raft.term
             # A leader may give its leadership to any follower, also to one that has lost the others.
-            if self._is_alone(node) and (name, raft.term) not in self._handed_over:
+            if self._is_alone(node) and (name, raft.term) not in self._transfers:
                 raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
 
     def _voters_changed(self, node: Machine, before: ListedVoters, now: ListedVoters) -> None:
@@ -190,7 +190,7 @@ class Invariants:
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
         """It may tell others what is committed, or hand over."""
         if isinstance(message, TimeoutNow):
-            self._handed_over.add((peer, message.term + 1))
+            self._transfers.add((peer, message.term + 1))
         elif isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:

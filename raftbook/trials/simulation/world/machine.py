@@ -115,18 +115,18 @@ class Machine(ABC):
 
     @property
     def is_voter(self) -> bool:
-        return self.raft.as_voter.is_voter
+        return self.raft.is_voter
 
     @property
     def has_kept_its_vote(self) -> bool:
         """Its process began with a vote, and was never a learner."""
-        return self._folder.is_voter and not self.raft.as_voter.is_old_copy
+        return self._folder.is_voter and not self.raft.is_old_copy
 
     @property
     def is_durably_trusted(self) -> bool:
         """It may vote and has a log, and a loss of power would not change that."""
         wal = self._folder.wal
-        return self.raft.as_voter.is_trusted and wal.durable_index > 0 and wal.durable_position >= wal.position
+        return self.raft.is_trusted and wal.durable_index > 0 and wal.durable_position >= wal.position
 
     @property
     def has_work_left(self) -> bool:

@@ -251,19 +251,19 @@ class SimulatedNode(Machine):
 
     def propose(self, entry: bytes) -> int:
         """Straight into the log, past intake and sequencer."""
-        index = self.raft.as_leader.propose(entry)
+        index = self.raft.propose(entry)
         self.schedule_step()
         return index
 
-    def hand_over(self) -> None:
+    def transfer_leadership(self) -> None:
         """As on SIGTERM, before the process ends."""
-        self.member.hand_over()
+        self.member.transfer_leadership()
         self.schedule_step()
 
     def stop(self, then: Callable[[], None]) -> None:
         """SIGTERM: it hands over, and leaves a snapshot. `then` must end the process."""
         self.is_stopping = True
-        self.run(self.hand_over)
+        self.run(self.transfer_leadership)
         self.later(self._random.uniform(0.0, 0.2), lambda: self._writers.leave_snapshot(then))
 
     def on_connected(self, peer: str, hello: Hello) -> None:

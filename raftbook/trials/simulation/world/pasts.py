@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
 
-from raftbook.records.history.questions import Find, FindCandles, FindItems, Question
+from raftbook.records.history.questions import Find, FindCandles, FindItems, Query
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store, decompress
 from raftbook.vocabulary.execution import EntryResult
 
-_QUESTIONS: Final[tuple[Question, ...]] = (
+_QUESTIONS: Final[tuple[Query, ...]] = (
     *(Find(what, 100_000) for what in ("trades", "fills", "orders", "transfers", "settlements")),
     FindCandles("ACME", "1m", 1_000),
 )
@@ -64,7 +64,7 @@ class Pasts:
             self.wiped(node_id)
 
 
-def _answered(store: Store, question: Question) -> Any:
+def _answered(store: Store, question: Query) -> Any:
     steps = answer(store.connect(), question)
     while True:
         try:

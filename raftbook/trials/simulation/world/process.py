@@ -341,7 +341,7 @@ class SimulatedWriters:
     # Snapshots of peers.
 
     def mind_installation(self) -> None:
-        installation = self._member.raft.as_follower.installation
+        installation = self._member.raft.installation
         if installation is not None and installation is not self._installing:
             self._installing = installation
             longest_s = self._settings.longest_installation_s
@@ -357,11 +357,9 @@ class SimulatedWriters:
             if not installation.may_be_repeated(error):
                 raise
             self._node.note(f"could not install a snapshot: {error.code}")
-            self._member.raft.as_follower.installation_failed(
-                installation, lacks_space=isinstance(error, StorageFullError)
-            )
+            self._member.raft.installation_failed(installation, lacks_space=isinstance(error, StorageFullError))
         else:
-            self._member.raft.as_follower.install(installation)
+            self._member.raft.install(installation)
             self._folder.snapshots.remove(self._folder.snapshots.superseded())
         self._checks.node_moved(self._node)
         self._node.schedule_step()

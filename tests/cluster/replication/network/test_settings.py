@@ -136,7 +136,7 @@ def test_master_secrets_are_compared_by_their_content_which_is_not_shown(tmp_pat
 async def test_only_voters_must_have_the_same_durability():
     node = MemoryNode(make_config("a:1", "b:2"))
     hasty = settings(cluster=ClusterConfig(name="test", durability=Durability.OS))
-    node._transport.settings = {"n1": settings(), "observer": hasty}
+    node.transport.settings = {"n1": settings(), "observer": hasty}
     assert node.cluster.different_settings == {}
-    node._transport.settings["n2"] = hasty
+    node.transport.settings["n2"] = hasty
     assert node.cluster.different_settings == {"[cluster] durability": {"n1": "fsync", "n2": "os"}}

@@ -29,7 +29,7 @@ async def test_a_request_that_waited_for_the_node_is_not_blamed_on_the_clock_of_
     node._now += 0 if stalls_s else 8
     for stall_s in stalls_s:
         node._now += stall_s
-        node._timers._on_timer(node._now - stall_s, lambda: None)
+        node.loop.timers._on_timer(node._now - stall_s, lambda: None)
 
     waited = await read_signed_before(venue, 7)
     assert_refused(waited, 429, "busy")

@@ -1,0 +1,38 @@
+"""All that a node takes from its operating system, besides its disk, its transport and its event loop."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from random import Random
+
+from raftbook.basics.garbage_collector import RegularLooks
+from raftbook.cluster.node.forked_child import Fork, ForkedWriter
+from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.log_replay import LogReplay
+from raftbook.cluster.node.log_writer import Worker, WorkerThread
+from raftbook.cluster.node.snapshots import Prepare, prepare
+
+
+@dataclass(frozen=True, kw_only=True)
+class Host:
+    """The defaults are those of a real process. Each node needs a host of its own."""
+
+    halt: Callable[[BaseException], None]
+    """Ends the process at once."""
+    on_long_work: Callable[[], None] = lambda: None
+    """Tells a watchdog that the node is alive, in the middle of a long entry."""
+    clock: Callable[[], float] = time.monotonic
+    """It is not the event loop's clock, because that of uvloop has only milliseconds."""
+    wall_clock_ns: Callable[[], int] = time.time_ns
+    random: Random = field(default_factory=Random)
+    """Draws timeouts and the public id of a cluster."""
+    secret_bytes: Callable[[int], bytes] = secrets.token_bytes
+    collect_garbage: Callable[[], None] = field(default_factory=lambda: RegularLooks().look)
+    log_worker: Worker = field(default_factory=WorkerThread)
+    fork: Fork = ForkedWriter
+    prepare: Prepare = prepare
+    new_history: Callable[..., HistoryKeeper] = HistoryKeeper
+    new_replay: Callable[..., LogReplay] = LogReplay

@@ -1,0 +1,211 @@
+# Compiled with mypyc.
+"""The loop of a node: when its member steps, and who writes its log.
+
+Whenever something has arrived, was synced or is due, the member steps, its messages leave, and the log gets written.
+Steps are coalesced: many messages in one turn of the event loop make one step.
+
+An idle node sleeps until the member has something due. Only while it works does it look at itself every few
+milliseconds (pulse.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from structlog import get_logger
+
+from raftbook.basics.jobs import Jobs
+from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.settings import MemberSettings
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.host import Host
+from raftbook.cluster.node.log_writer import LogWriter
+from raftbook.cluster.node.measurements import Measurements
+from raftbook.cluster.node.pulse import Pulse
+from raftbook.cluster.node.snapshots import NodeSnapshots, SnapshotWriter
+from raftbook.cluster.node.timers import Timers
+from raftbook.cluster.replication.network.messages import AppendReply, Message, PeerNetwork, SnapshotChunk
+from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
+from raftbook.cluster.replication.storage.write_ahead_log import Batch
+from raftbook.errors import StorageError
+
+_log = get_logger()
+
+
+class NodeLoop:
+    """It owns the timers, and the writers of the log and the snapshots. It calls `on_step` after each step."""
+
+    def __init__(
+        self,
+        member: Member,
+        folder: StorageFolder,
+        transport: PeerNetwork,
+        host: Host,
+        settings: MemberSettings,
+        jobs: Jobs,
+        measurements: Measurements,
+        is_in_history: Callable[[int], bool],
+        on_step: Callable[[], None],
+    ) -> None:
+        self._member = member
+        self._wal = folder.wal
+        self._transport = transport
+        self._halt = host.halt
+        self._sync_s = measurements.sync_s
+        self._on_step = on_step
+        self._event_loop = asyncio.get_running_loop()
+        self.is_step_scheduled = False
+        self.timers = Timers(host.clock, self.step, settings.raft.election_timeout_min_s)
+        self.pulse = Pulse(self._on_beat, host.collect_garbage, self.timers.later)
+        watch = DiskWatch(folder.disk, settings.storage_margin_bytes)
+        self.writer = LogWriter(
+            folder.wal,
+            watch=watch,
+            on_synced=self._synced,
+            on_measured=self._measured,
+            on_written=self._written,
+            on_worked=member.lone_writes.note_work,
+            on_failure=host.halt,
+            worker=host.log_worker,
+        )
+        writer = SnapshotWriter(folder.snapshots, clock=host.clock, fork=host.fork)
+        self.snapshots = NodeSnapshots(
+            member, writer, self.writer, is_in_history, self.timers.stalls, self._run, jobs, host.prepare
+        )
+        # Before anybody can submit anything. From now on the log writer's thread measures.
+        self._measured(watch.measure(folder.wal.size_bytes))
+
+    def stop(self) -> None:
+        """No step follows. The log writer still works."""
+        self.timers.stop()
+        self.pulse.stop()
+        self.snapshots.stop()
+
+    # What wakes it.
+
+    def schedule_step(self) -> None:
+        if not self.is_step_scheduled and not self.timers.is_stopped:
+            self.is_step_scheduled = True
+            self._event_loop.call_soon(self._scheduled_step)
+
+    def on_taken(self) -> None:
+        self.pulse.work()
+        self.schedule_step()
+
+    def on_received(self, message: Message) -> None:
+        if type(message) is SnapshotChunk:
+            self.pulse.work()
+        # Of the acknowledgements of an entry, only the one that makes a majority leads to anything.
+        if type(message) is not AppendReply or self._member.raft.awaits_tick:
+            self.schedule_step()
+
+    def _scheduled_step(self) -> None:
+        # Another one may have come before, and left nothing to do.
+        if self.is_step_scheduled:
+            self.step()
+
+    def _synced(self) -> None:
+        """Sends what waited for the disk in this very turn: on every node, an order waits for it."""
+        self.pulse.work()
+        self.run_guarded(self._member.raft.synced)
+        self.step()
+
+    def _run(self, action: Callable[[], None]) -> None:
+        self.pulse.work()
+        self.run_guarded(action)
+        self.schedule_step()
+
+    # A step.
+
+    def step(self) -> None:
+        """A follower writes a lone batch before the member steps, and a leader afterwards (member.py says why)."""
+        self.is_step_scheduled = False
+        if self.timers.is_stopped:
+            return
+        try:
+            self._transport.expect_flush()
+            if self._member.raft.leads or not self._write_lone_batch():
+                self._step_member()
+        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
+            self.fail(error)
+
+    def _step_member(self) -> None:
+        if self._member.step():
+            self.schedule_step()
+        # Before anybody writes: the loop would stand still, or would have to wait for the interpreter.
+        self._transport.flush()
+        if not (self._member.raft.leads and self._write_lone_batch()):
+            self._end_step()
+
+    def _end_step(self) -> None:
+        self.writer.kick()
+        self._on_step()
+        self.timers.wake_by(self._member.due_at)
+
+    def _write_lone_batch(self) -> bool:
+        """Returns whether the loop itself writes what waits. If so, the step goes on in `_written_by_loop`."""
+        batch = None if self.writer.is_busy else self._member.lone_writes.take_batch()
+        if batch is not None:
+            self.pulse.work()
+            self.writer.write_here(batch, self._written_by_loop)
+        return batch is not None
+
+    def _written_by_loop(self, batch: Batch, took_s: float) -> None:
+        try:
+            self._member.lone_writes.written_by_loop(batch, took_s)
+            self._after_batch(took_s)
+            if self._member.raft.leads:
+                if self._member.raft.awaits_tick:
+                    self.schedule_step()
+                self._end_step()
+            else:
+                self._transport.flush()
+                self._step_member()
+        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
+            self.fail(error)
+
+    # The disk.
+
+    def _written(self, batch: Batch, took_s: float) -> None:
+        self._member.lone_writes.note_sync(batch.size_bytes, took_s)
+        self._after_batch(took_s)
+
+    def _after_batch(self, took_s: float) -> None:
+        self._sync_s.observe(took_s)
+        if self._member.lone_writes.needs_zeros():
+            self.writer.call(partial(self._wal.write_zeros, self._member.lone_writes.zeros_bytes))
+
+    def _on_beat(self) -> None:
+        if self._member.lone_writes.needs_mark():
+            self.writer.mark()
+        self.snapshots.tell()
+        if self.snapshots.replaced.free_some():
+            self.pulse.work()
+        self.run_guarded(self.snapshots.install_if_due)
+
+    def _measured(self, figures: StorageFigures) -> None:
+        if self._member.measured(figures):
+            if self._member.storage_full:
+                _log.warning("storage is full: no new commands are taken until there is space", **figures._asdict())
+            else:
+                _log.info("storage has room again", **figures._asdict())
+            self.schedule_step()
+        self.snapshots.give_up_if_space_is_needed()
+
+    # Failures.
+
+    def run_guarded(self, action: Callable[[], None]) -> None:
+        try:
+            action()
+        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
+            self.fail(error)
+
+    def fail(self, error: Exception) -> None:
+        """Halt the node."""
+        try:
+            self._member.halts(error)
+        except StorageError as storage_error:
+            _log.error("the evidence could not be saved", error=str(storage_error))
+        self._halt(error)
