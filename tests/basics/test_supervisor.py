@@ -6,6 +6,7 @@ import faulthandler
 import os
 import socket
 from contextlib import closing, suppress
+from dataclasses import replace
 
 import pytest
 
@@ -40,7 +41,7 @@ async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variable
 
 async def test_a_node_shows_life_during_a_long_command():
     node, pings = MemoryNode(), []
-    node._on_long_work = lambda: pings.append(node.state.index)
+    node._host = replace(node._host, on_long_work=lambda: pings.append(node.state.index))
     node.execute(ACME, *[limit("alice", f"b{number}", Side.BUY, 100, 1) for number in range(1_000)])
     assert (len(node.state.exchange.orders()), pings) == (1_000, [])
     node.execute(CancelAll("alice"))

@@ -158,14 +158,14 @@ class _Submissions(Submissions):
         super().__init__(*parts)
         self._node = node
 
-    def _take(self, commands, encoded, batch_of=None) -> int:
+    def take(self, commands, encoded, batch_of=None) -> int:
         node, intake = self._node, self._member.intake
         limits = intake._limits
         if node.busy_answers > 0:
             node.busy_answers -= 1
             intake._limits = limits._replace(max_items=0)
         try:
-            first_sequence = super()._take(commands, encoded, batch_of)
+            first_sequence = super().take(commands, encoded, batch_of)
         finally:
             intake._limits = limits
         node.cluster_nodes.passed_ns += node.entry_takes_ns

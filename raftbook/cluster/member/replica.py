@@ -30,11 +30,6 @@ class ReplicaObserver(Protocol):
     def still_executing(self) -> None:
         """Called now and then in the middle of a long entry. It must not read the state."""
 
-    def decoded(self, state: StateMachine) -> None:
-        """`state`, of a snapshot from a peer, is perhaps the next that is `restored`. From any thread, and before
-        anything is applied to it: whatever takes long is better done now than then.
-        """
-
     def restored(self, watermarks: Mapping[str, int]) -> None:
         """The state was replaced by a snapshot: some executions happened without being seen here."""
 
@@ -77,9 +72,7 @@ class Replica:
         self._observer.applied(index)
 
     def decode(self, body: bytes) -> StateMachine:
-        state = StateMachine.from_snapshot(body, trust_closed=True)
-        self._observer.decoded(state)
-        return state
+        return StateMachine.from_snapshot(body, trust_closed=True)
 
     def restore(self, index: int, state: ReplicatedState) -> None:
         assert isinstance(state, StateMachine)

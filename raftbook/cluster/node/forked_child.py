@@ -76,7 +76,7 @@ class ForkedWriter(Outcome):
 
     def __init__(self, encode: Encode) -> None:
         super().__init__()
-        self.process_id = fork_child(lambda: self.record(lambda: encode()()))
+        self.process_id = fork_child(lambda: self.record(lambda: encode()()))  # noqa: PLW0108 (`record` runs both)
 
     def poll(self) -> int | None:
         ended, status = os.waitpid(self.process_id, os.WNOHANG)

@@ -439,9 +439,6 @@ class NodeService:
         self._feed_keeper.applied(index)
         self.history.applied(index)
 
-    def decoded(self, state: StateMachine) -> None:
-        """Nothing needs to be prepared."""
-
     def still_executing(self) -> None:
         self._host.on_long_work()
 

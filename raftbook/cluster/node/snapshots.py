@@ -170,6 +170,14 @@ OnPrepared = Callable[[Installation, Exception | None], None]
 Prepare = Callable[[Installation, OnPrepared], None]
 
 
+def try_to_prepare(installation: Installation) -> Exception | None:
+    try:
+        installation.prepare()
+    except Exception as error:  # noqa: BLE001 (the loop is told, whatever it is)
+        return error
+    return None
+
+
 def prepare(installation: Installation, on_done: OnPrepared) -> None:
     """Prepare a snapshot from a peer in a thread of its own: it takes seconds, and the log goes on.
 
@@ -178,11 +186,7 @@ def prepare(installation: Installation, on_done: OnPrepared) -> None:
     loop = asyncio.get_running_loop()
 
     def work() -> None:
-        failure = None
-        try:
-            installation.prepare()
-        except Exception as error:  # noqa: BLE001 (the loop is told, whatever it is)
-            failure = error
+        failure = try_to_prepare(installation)
         # If the node has stopped meanwhile, its loop is closed.
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(on_done, installation, failure)

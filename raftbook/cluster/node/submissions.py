@@ -76,7 +76,7 @@ class Submissions:
         for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
             await asyncio.sleep(0)
             encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
-        first_sequence = self._take(commands, encoded, batch_of)
+        first_sequence = self.take(commands, encoded, batch_of)
         reports = await self.submission(self._origin_of(batch_of), first_sequence, len(commands), wait_s=wait_s)
         took_s = self._clock() - began_at
         log_answered(reports, took_s)
@@ -134,7 +134,7 @@ class Submissions:
         later, with the reports of those that are executed at a time; see `Publisher.listen`.
         """
         began_at = self._clock()
-        first_sequence = self._take(commands, self._member.encoded(commands))
+        first_sequence = self.take(commands, self._member.encoded(commands))
 
         def reported(reports: Sequence[Report]) -> None:
             took_s = self._clock() - began_at
@@ -148,15 +148,16 @@ class Submissions:
     def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
         """Takes all commands or none, and returns the sequence of the first. The session reads results in the state."""
         requests = [request for _, request in steps if request is not None]
-        return self._take(requests, self._member.encoded_for_session(account, steps))
+        return self.take(requests, self._member.encoded_for_session(account, steps))
 
     def stop_waiting(self, first_sequence: int) -> None:
         """Nobody waits any more for the reports of the `enter` that returned this sequence."""
         self._publisher.stop_listening(self._member.origin, first_sequence)
 
-    def _take(
+    def take(
         self, commands: Sequence[Submission], encoded: Sequence[tuple[str, bytes]], batch_of: str | None = None
     ) -> int:
+        """Puts encoded commands into the intake, and returns the sequence of the first."""
         try:
             first_sequence = self._member.submit_encoded(encoded, self._origin_of(batch_of))
         except RaftbookError as error:

@@ -90,7 +90,7 @@ class SandboxSubmissions(Submissions):
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
         """The commands of one origin are executed in their order, so the money is there first."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
-            self._take(deposits, self._member.encoded(deposits), batch_of)
+            self.take(deposits, self._member.encoded(deposits), batch_of)
 
     def _note_refusals(self, reports: Sequence[Report]) -> None:
         for report in reports:

@@ -11,7 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
+from raftbook.basics.file_names import NODES_NAME
 from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
+from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.cluster.replication.journal import ListedVoters
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.storage.log_records import SegmentReader
@@ -29,6 +31,9 @@ PACES_S: Final = (0.04, 0.08, 0.2, 0.8)
 
 MOST_NODES: Final = 7
 LOOK_AGAIN_S: Final = 1.0
+
+SPARED: Final = (NODES_NAME, SIGNING_KEY_NAME)
+"""No bit flips in these files. The first has no checksum, and the second needs an operator."""
 
 SELDOM: Final = frozenset({"create", "rename", "remove", "sync_directory", "truncate"})
 """Rare crash points: there are a hundred messages for each of them. Some kills choose among these alone."""
@@ -94,6 +99,10 @@ class Nemesis:
             "clock jump": Fault(2, self._clock_jump),
             "flood": Fault(1, at_process(lambda node: node.run(lambda: self._flood(node)))),
             "snapshot": Fault(3, at_process(lambda node: node.run(node.take_snapshot))),
+            "fork fails": Fault(2, at_process(self._fail_forks)),
+            "kill a history": Fault(3, at_process(lambda node: node.kill_history())),
+            "lose a history": Fault(1, lambda: self._node().kill_history(loses_file=True)),
+            "lose all histories": Fault(0.5, self._lose_all_histories),
             "add a node": Fault(4, self._add_node),
             "promote a node": Fault(4, self._promote_node),
             "remove a node": Fault(4, self._remove_node),
@@ -101,7 +110,7 @@ class Nemesis:
             "another release": Fault(2, self._install),
             "raise the level": Fault(2, lambda: self._enter(RaiseLevel(NEWEST_LEVEL))),
         }
-        if cluster.settings.earlier_level == NEWEST_LEVEL - 1:
+        if cluster.settings.earlier_level > 1:
             menu["upgrade"] = Fault(20, self._upgrade, always=True)
         self._menu = {
             name: fault._replace(weight=fault.weight * self._random.choice((0.5, 1, 2)))
@@ -130,7 +139,7 @@ class Nemesis:
         cluster.network.link_delay_s.clear()
         for node in cluster.nodes.values():
             node.sync_s = cluster.settings.sync_s
-            node.crash_in = None
+            node.crash_in = node.fork_fault = None
             node.disk.capacity_bytes = None
             node.disk.error_after.clear()
             node.resume()
@@ -274,7 +283,7 @@ class Nemesis:
             self.bring_back(node)
 
     def _stop_cleanly(self) -> bool:
-        """SIGTERM for one node, or for all. After its last snapshot, a node is killed or loses power."""
+        """SIGTERM for one node, or for all. Afterwards, its machine may lose power."""
         nodes = [node for node in self._awake() if not node.is_stopping]
         if nodes and self._random.random() < 0.5:
             nodes = [self._random.choice(nodes)]
@@ -284,7 +293,7 @@ class Nemesis:
 
     def _end_stopping(self, node: SimulatedNode) -> None:
         if node.is_stopping:  # Otherwise another process runs by now.
-            self._stop(node, partial(self._stop_somehow, node), 0.7)
+            self._stop(node, self._random.choice((partial(node.disk.lose_power, self._random), lambda: None)), 0.7)
 
     def _stop_somehow(self, node: SimulatedNode) -> None:
         if node.is_running:
@@ -344,6 +353,15 @@ class Nemesis:
             node.run(node.transfer_leadership)
         return bool(leaders)
 
+    def _fail_forks(self, node: SimulatedNode) -> None:
+        node.fork_fault = self._random.choice(("refused", "killed", "hangs"))
+        self._later(self._random.uniform(0.5, 4.0), partial(setattr, node, "fork_fault", None))
+
+    def _lose_all_histories(self) -> None:
+        """Only the logs can bring them back."""
+        for node in self._cluster.nodes.values():
+            node.kill_history(loses_file=True)
+
     # Disks.
 
     def _slow_disk(self) -> None:
@@ -369,7 +387,9 @@ class Nemesis:
         node = self._node()
         if not self._may_lose_disk(node):
             return False
-        what = node.disk.rot(self._random, node.disk.names(), _vouched_bytes)
+        what = node.disk.rot(
+            self._random, [name for name in node.disk.names() if not name.startswith(SPARED)], _vouched_bytes
+        )
         if what is None:
             return False
         self._cluster.note(what)

@@ -63,12 +63,10 @@ class SimulatedInstance:
 
     def _take_books(self, node: SimulatedNode) -> Books:
         self._cluster.checks.recoveries["an instance takes books"] += 1
-        assert node.feed is not None
         channel = TapeChannel(lambda: node.state.blocks, wants_live=True)
         return Books(read_message(channel.snapshot(node.feed).message, Snapshot))
 
     def _take_tape(self, books: Books, node: SimulatedNode) -> None:
-        assert node.feed is not None
         messages, entries = TapeChannel().messages_after(node.feed, books.index), node.feed.entries_after(books.index)
         if messages is None:  # The node lacks this part of the tape after a restart or a snapshot.
             self._books = None

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from raftbook.cluster.member.gossip import REPEAT_AFTER_S, SPREAD_AFTER_S
 from raftbook.trials.simulation.clients import SimulatedClient, hand_in
 from raftbook.trials.simulation.faults import Nemesis
+from raftbook.trials.simulation.final_checks import check_clean_stop, check_histories, check_idle
 from raftbook.trials.simulation.fix_clients import FixClient, finish, fix_clients
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.instance import SimulatedInstance
@@ -92,7 +93,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         cluster.story = story
         random_source, checks = cluster.random, cluster.checks
         nemesis = Nemesis(cluster, mix)
-        checks.wrong_clocks = nemesis.wrong_clocks
+        checks.wrong_clocks, checks.needs_wake_ups = nemesis.wrong_clocks, True
         pause_s = nemesis.pace_s * random_source.choice((1, 4, 12))
         sets_not_after = random_source.random() < 0.5
         clients = [
@@ -117,6 +118,9 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         honest_wait = max((trader.contest() for trader in heavy), default=0)
         if Feature.MONTHS in mix.features:
             _live_for_months(cluster, nemesis, clients, steps // 10)
+        for check in (check_idle, check_clean_stop, check_histories):
+            come_to_rest(cluster)
+            check(cluster)
         come_to_rest(cluster)
         for instance in instances:
             instance.finish()

@@ -83,21 +83,30 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     exotic_share = draw.choice((0.0, 0.2, 0.5, 0.8))
     count = draw.choice((3, 3, 3, 5, 5, 1))
     count = focus.member_count or count
-    settings = _draw_cluster(draw, count)._replace(
+    settings = _draw_cluster(draw, count, random_of(seed, "level").randrange(5, NEWEST_LEVEL))._replace(
         founding_commands=tuple(map(encode_command, OrderFlow(seed, exotic_share=exotic_share).instruments())),
         closed_orders_kept=CROWDED_ORDERS_KEPT if Feature.CROWDED_FIX in features else CLOSED_ORDERS_KEPT,
-        has_feeds=Feature.INSTANCE in features,
     )
     if Feature.ACCOUNT_LIMITS in features:
         settings = settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 60, 30)),))
     if Feature.HEAVY_TRADER in features:
         settings = settings._replace(intake=IntakeLimits())
-    return Mix(draw_writing(draw, settings), features, exotic_share, focus.faults)
+    settings = _draw_speeds(random_of(seed, "speeds"), draw_writing(draw, settings))
+    return Mix(settings, features, exotic_share, focus.faults)
 
 
-def _draw_cluster(draw: Random, count: int) -> ClusterSettings:
-    """Some clusters begin with the first release on one node or on all, and some with the previous one on all."""
-    beginnings = ((0, 1), (1, 1), (count, 1), (count, NEWEST_LEVEL - 1))
+def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
+    """The nodes share a rack, a town, a continent or only the planet. Some have slow disks, or slow histories."""
+    delay_s = draw.choices(((0.00005, 0.0002), settings.delay_s, (0.01, 0.02), (0.05, 0.07)), (2, 5, 2, 1))[0]
+    sync_s = draw.choices((settings.sync_s, (0.01, 0.04)), (5, 1))[0]
+    if max(delay_s[0], sync_s[0]) >= 0.01:  # With tiny entries, such a cluster would be too slow for its clients.
+        settings = settings._replace(sequencer=settings.sequencer._replace(max_entry_commands=256))
+    return settings._replace(delay_s=delay_s, sync_s=sync_s, history_pause_s=draw.choice((0.01, 1.0, 3.0)))
+
+
+def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettings:
+    """Some clusters begin with the first release on one node or on all, and some with level 5 or a later one on all."""
+    beginnings = ((0, 1), (1, 1), (count, 1), (count, earlier_level))
     earlier_releases, earlier_level = draw.choices(beginnings, (9, 1, 1, 2))[0]
     return ClusterSettings(
         member_count=count,

@@ -18,6 +18,11 @@ from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.member import Member
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.log_replay import LogReplay
+from raftbook.cluster.node.log_writer import LogWriter
+from raftbook.cluster.node.loop import NodeLoop
+from raftbook.cluster.node.snapshots import NodeSnapshots
+from raftbook.cluster.node.submissions import Submissions
 from raftbook.cluster.replication.elections import Standing
 from raftbook.cluster.replication.follower_side import FollowerSide
 from raftbook.cluster.replication.guard import Comparison, Mismatch, Verified
@@ -45,7 +50,6 @@ from raftbook.trials.simulation.accidents import live_with_accidents
 from raftbook.trials.simulation.life import Life, live
 from raftbook.trials.simulation.mix import Feature, Focus
 from raftbook.trials.simulation.world import network
-from raftbook.trials.simulation.world.process import SimulatedWriters
 from raftbook.vocabulary import split_entry
 
 REMEDY_STEPS: Final = 150
@@ -237,11 +241,12 @@ REMEDIES.append(
 _remedy("damage is no torn tail", PYSYNCOBJ, SegmentReader, "contradiction")(lambda *_: None)
 
 
-@_remedy("the log is compacted only after a durable snapshot", PYSYNCOBJ, SimulatedWriters, "_write_snapshot")
-def _compact_first(write_snapshot: Any, writers: SimulatedWriters, index: int, term: int, body: bytes) -> None:
+@_remedy("the log is compacted only after a durable snapshot", PYSYNCOBJ, NodeSnapshots, "review")
+def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
     """The log goes before the snapshot that covers it is on disk."""
-    writers.compact(writers._member.snapshot_written(index))
-    writers._node.later(0.1, lambda: write_snapshot(writers, index, term, body))
+    if (child := snapshots.writer._child) is not None:
+        snapshots.log_writer.compact(snapshots.member.snapshot_written(child.index))
+    review(snapshots)
 
 
 @_remedy("data that no record confirms is written again", PYSYNCOBJ, write_ahead_log, "rewrite_segment")
@@ -362,6 +367,29 @@ def _forget_compacted_lists(compact: Any, journal: Journal, index: int) -> None:
     journal._lists[0] = ListedVoters(journal._lists[0].index, None)
 
 
+@_remedy("an acknowledgement wakes the leader", OWN, NodeLoop, "on_received")
+def _missed_wake_up(on_received: Any, loop: NodeLoop, message: Any) -> None:
+    if type(message) is not AppendReply:
+        on_received(loop, message)
+
+
+@_remedy("the loop hears of a batch after its sync", OWN, LogWriter, "_write")
+def _told_before_sync(write: Any, writer: LogWriter, batch: Any) -> None:
+    """The sync is the thread's next piece of work, so the node acknowledges the batch before it."""
+    writer._calls.append(writer.wal._sync)
+    with without(_no_sync):
+        write(writer, batch)
+
+
+_no_sync = _remedy("", OWN, WriteAheadLog, "_sync")(lambda *_: None)
+_remedy("a node that stops passes its commands on", OWN, Submissions, "settle")(
+    lambda settle, submissions, **_: settle(submissions, timeout_s=0.0)
+)
+_remedy("the own log fills gaps of the history", OWN, LogReplay, "may_have")(lambda *_: False)
+_remedy("the life of a command counts from now", OWN, Member, "log_time_now")(
+    lambda _, member: member.state.exchange.time
+)
+
 _ids_ignored = _remedy("", ACCIDENT, cluster_identity, "why_apart")(lambda *_: None)
 _remedy("nodes of two clusters keep apart", ACCIDENT, network, "why_apart", _ids_ignored)(lambda *_: None)
 _remedy("a node with an empty log passes no commands on", ACCIDENT, Member, "_may_gossip", _unconfirmed)(
@@ -441,6 +469,9 @@ _FOCUS: Final = {
     "the voters change one by one": _focus(*_MEMBERSHIP, "slow network"),
     "a node gets its vote last": _focus(*_MEMBERSHIP, "kill", "isolate"),
     "a list of voters outlives the log": _focus(*_MEMBERSHIP, "snapshot"),
+    "a node that stops passes its commands on": _focus("rest"),
+    "the own log fills gaps of the history": _focus("lose all histories"),
+    "the life of a command counts from now": _focus("rest"),
     "nodes of two clusters keep apart": _focus("found a second cluster"),
     "a node with an empty log passes no commands on": _focus("found a second cluster", "empty a disk"),
     "a recovered cluster has a new id": _focus("recover", "recover a copy"),

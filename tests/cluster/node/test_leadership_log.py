@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.cluster.node.event_log import LeadershipLog
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 
 
@@ -37,15 +36,7 @@ def raise_term(cluster, leader):
 )
 def test_every_node_tells_who_leads_and_the_old_leader_why_it_does_not(happens, reason):
     with SimulatedCluster(seed=1) as cluster, capture_logs() as lines:
-        logs = {node: LeadershipLog(node.node_id) for node in cluster.running}
-
-        def pass_time(duration_s):
-            for _ in range(round(duration_s * 1000)):
-                cluster.run_for(0.001)
-                for node, log in logs.items():
-                    log.observe(node.raft)
-
-        pass_time(4.0)
+        cluster.run_for(4.0)
         leader = cluster.settle()
         assert [line.pop("log_level") for line in lines] == ["info"] * 3
         assert (
@@ -54,14 +45,14 @@ def test_every_node_tells_who_leads_and_the_old_leader_why_it_does_not(happens, 
 
         lines.clear()
         happens(cluster, leader)
-        pass_time(4.0)
+        cluster.run_for(4.0)
         leader.resume_disk()
         cluster.network.heal_all()
-        pass_time(4.0)
+        cluster.run_for(4.0)
         successor = cluster.settle().node_id
         resigned = [line for line in lines if line["event"] == "this node leads no longer"]
         assert [line["reason"] for line in resigned] == [reason.format(successor=successor)]
         elected = [line for line in lines if line["event"] == "new leader"]
         assert {(line["leader"], line["before"]) for line in elected} == {(successor, leader.node_id)}
         assert len(elected) == 3
-        assert {log.changes for log in logs.values()} == {1 + (successor != leader.node_id)}
+        assert {node.service._leadership_log.changes for node in cluster.running} == {1 + (successor != leader.node_id)}

@@ -51,7 +51,7 @@ async def test_only_one_mark_waits_for_a_thread_that_hangs():
     leader._worker.held = []
     leader.loop.writer.measure()
     for _ in range(10):
-        leader._on_beat()
+        leader.loop._on_beat()
     assert leader.loop.writer._calls == [leader._folder.wal.mark]
 
 

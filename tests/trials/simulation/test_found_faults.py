@@ -14,6 +14,7 @@ from raftbook.cluster.replication.storage.log_segments import segment_name
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.trials.simulation.accident_checks import NOT_KNOWN, AccidentChecks
 from raftbook.trials.simulation.faults import Nemesis
+from raftbook.trials.simulation.final_checks import _end_of_gaps
 from raftbook.trials.simulation.fix_clients import FixClient
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.life import CONVERGENCE_S, come_to_rest, recover
@@ -62,10 +63,11 @@ def test_a_history_gets_an_entry_of_several_pages_that_a_snapshot_has_skipped():
         lagging.kill()
         for _ in range(12):
             execute(cluster, leader, CancelAll("alice"))
+        cluster.wait(lambda: leader.status.base_index > lagging.status.last_index)
         lagging.start()
         execute(cluster, cluster.settle(), CancelAll("alice"))
         assert cluster.checks.recoveries["a node takes the snapshot of a peer"] == 1
-        assert cluster.checks.pasts.differences(cluster.nodes) == []
+        assert _end_of_gaps(cluster, lagging, lagging.state.index) == 0
 
 
 def test_a_cluster_is_not_at_rest_while_a_node_believes_that_the_disk_of_a_peer_is_full():

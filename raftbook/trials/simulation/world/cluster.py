@@ -11,8 +11,12 @@ The seed alone decides what happens, whatever Python's hash seed is. So a seed i
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Self
+from typing import NoReturn, Self
 
+import structlog
+from structlog.typing import EventDict
+
+from raftbook.cluster.replication.ordered_log import RECOVERING
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.trials.simulation.world.invariants import Invariants
 from raftbook.trials.simulation.world.node import SimulatedNode
@@ -54,6 +58,8 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
 
     def __enter__(self) -> Self:
         self._clock_before = use_clock(self._clock)
+        self._logs_before = structlog.get_config()
+        structlog.configure(processors=[self._log])
         if self._start:
             for node in self.nodes.values():
                 node.start()
@@ -61,7 +67,15 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
 
     def __exit__(self, *_exception: object) -> None:
         use_clock(self._clock_before)
-        self.checks.pasts.close()
+        for node in self.nodes.values():
+            node.close()
+        structlog.configure(**self._logs_before)
+
+    def _log(self, _logger: object, _level: str, line: EventDict) -> NoReturn:
+        """The log lines of the nodes go into the story. They are not part of the trace: some have real durations."""
+        if self.story is not None and self.entered is not None:
+            self.story.append(f"{self.scheduler.now:.4f} {self.entered.machine} logs {line.pop('event')!r} {line}")
+        raise structlog.DropEvent
 
     def _clock(self) -> float:
         """PySyncObj has one clock for all nodes here, so it shows the time of the node that runs now."""
@@ -99,7 +113,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
 
     @property
     def is_healthy(self) -> bool:
-        """Every member runs, connected to all, with the same log applied to its end, and no voter is a learner.
+        """Every member runs, connected to all, with the same log applied to its end, and no voter is recovering.
 
         If the log names the nodes, those vote that it wants to, and those that it has removed have stopped.
         """
@@ -118,7 +132,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         statuses = [node.status for node in nodes]
         return (
             all(len(self.network.connected(node.node_id)) >= len(nodes) - 1 for node in nodes)
-            and all(status.role != "learner" for status in statuses)
+            and all(status.role != RECOVERING for status in statuses)
             and len({(status.applied_index, status.last_index, status.term) for status in statuses}) == 1
             and all(status.applied_index == status.durable_index == status.last_index for status in statuses)
         )

@@ -195,6 +195,10 @@ class SimulatedDisk:
         """Every file as a reader sees it."""
         return {name: bytes(file.current) for name, file in self._files.items()}
 
+    def is_unsynced(self, part: bytes) -> bool:
+        """Whether a write with these bytes still waits for a sync."""
+        return any(data and part in data for file in self._files.values() for _, data in file.unsynced)
+
     def used_bytes(self) -> int:
         return self._reserve_bytes + sum(len(file.current) for file in self._files.values())
 

@@ -5,6 +5,8 @@ An order that is reported as accepted is final, wherever and how often it is ent
 - **Durability**: when a leader says for the first time that an entry is committed, or applies it, the entry is on the
   disks of a majority of its voters. What a process knew to be on its disk, entries, term and vote, the next one finds.
   No crash and no failed write leaves a log that counts as damaged.
+  No node acknowledges an entry before its disk has synced it.
+- **No missed wake-up**: a node that could commit, apply or write something has a step to come.
 - **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
 - **Exactly once**: a submission is executed at one index, with the bytes that a node took.
 - **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.
@@ -35,11 +37,12 @@ from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.cluster.replication.membership import decode_voters, is_majority
 from raftbook.cluster.replication.network.binding import decode_cluster_id
-from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, Message, TimeoutNow
+from raftbook.cluster.replication.network.messages import AppendEntries, AppendReply, CommitNotice, Message, TimeoutNow
 from raftbook.engine.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
+from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.selection import items_of
 from raftbook.trials.simulation.world.machine import MAX_CLOCK_ERROR_NS, Machine
-from raftbook.trials.simulation.world.pasts import Pasts
 from raftbook.trials.simulation.world.replay import Decided, InvariantError, replay, require
 from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import encode_command, split_entry
@@ -47,6 +50,8 @@ from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
 
+UNIQUE_BYTES: Final = 32
+"""An entry of more bytes does not occur in other records by chance."""
 STEP_DOWN_SLACK_S: Final = 0.6
 """How much later than its fallback timeout a leader without a majority may be seen to lead: it ticks now and then."""
 
@@ -64,6 +69,7 @@ class _Seen:
     progress: tuple[int, int] = (0, 0)
     """Term and commit index."""
     applied_index: int = 0
+    acknowledged_index: int = 0
     elected: tuple[int, float] = (0, 0.0)
     """The last term that it has led, and when it began to."""
 
@@ -87,7 +93,10 @@ class Invariants:
         """The highest of which a leader has said that it is committed."""
         self._clocks_are_outvoted = False
         """Whether `wrong_clocks` once were half of the voters. Log time never goes back."""
-        self.pasts = Pasts()
+        self.history: dict[int, list[bytes]] = {}
+        """By index, the items that every history must have."""
+        self.needs_wake_ups = False
+        """Whether a node must never sleep on work. Tests that reach past its loop would break that."""
         self.leaders: dict[int, str] = {}
         """By term."""
         self.decided: dict[int, Decided] = {}
@@ -96,6 +105,7 @@ class Invariants:
         """By index, the chain digest of whoever was there first."""
         self.executed: dict[tuple[str, int], int] = {}
         """By (origin, sequence), the index at which the submission was executed."""
+        self.refused: set[tuple[str, int]] = set()
         self.answers: list[Execution] = []
         """What clients were told."""
         self.events: Counter[str] = Counter()
@@ -123,6 +133,7 @@ class Invariants:
         ballot = (journal.term, journal.voted_for)
         self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
         self.recoveries["a node starts from its snapshot"] += node.state.index > 0
+        self.recoveries["a node starts with its recent results"] += bool(node.service.submissions.held_results())
         self.state_restored(node, node.state.index)
 
     def node_halted(self, node: Machine, error: RaftbookError) -> None:
@@ -133,7 +144,7 @@ class Invariants:
         require(not is_false_alarm, f"{node.node_id} finds its log damaged, though no bit has flipped: {error}")
 
     def disk_replaced(self, node: Machine) -> None:
-        self.pasts.wiped(node.node_id)
+        """Only the checks of accidents need this."""
 
     def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
         """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""
@@ -188,9 +199,18 @@ class Invariants:
             require(has_committed, f"{what}, before it has committed an entry of term {term}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
-        """It may tell others what is committed, or hand over."""
+        """It may acknowledge entries, tell others what is committed, or transfer leadership."""
         if isinstance(message, TimeoutNow):
             self._transfers.add((peer, message.term + 1))
+        elif type(message) is AppendReply:
+            index, seen = message.match_index, self._seen[node.node_id]
+            if (
+                message.success
+                and max(seen.acknowledged_index, node.journal.base_index) < index <= node.journal.durable_index
+            ):
+                seen.acknowledged_index, command = index, node.journal.command_at(index)
+                is_early = len(command) > UNIQUE_BYTES and node.disk.is_unsynced(command)
+                require(not is_early, f"{node.node_id} acknowledges entry {index} before its disk has synced it")
         elif isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:
@@ -217,6 +237,14 @@ class Invariants:
             term, elected_at = self._seen[node.node_id].elected
             is_new = term != node.raft.term or not self._is_long_ago(node, elected_at)
             require(is_new, f"{node.node_id} has heard from no majority for long and still leads")
+
+    def node_sleeps(self, node: Machine) -> None:
+        """It has no step to come, except by a timer or a message."""
+        if self.needs_wake_ups and not node.is_stopping and not node.service.loop.writer.is_busy:
+            raft = node.raft
+            can_commit = raft.leads and raft.awaits_tick and len(raft.voters) > 1 and not raft.is_transferring
+            if can_commit or raft.is_behind or node.journal.durable_index < node.journal.last_index:
+                raise InvariantError(f"{node.node_id} sleeps, though it has work: {node.status}")
 
     def _is_alone(self, node: Machine) -> bool:
         """For longer than a leader may go without a majority, it has not heard from one."""
@@ -283,7 +311,10 @@ class Invariants:
         self._check_log_time(node)
         check_money(node.state.exchange)
         self.recoveries["an entry is cut"] += result.is_cut
-        self.pasts.entry_applied(node.node_id, result)
+        if index not in self.history:
+            told = result.events, result.event_count, result.filled, result.filled_count
+            self.history[index] = items_of(*told, has_changes=node.state.exchange.feature_level >= CHANGES_LEVEL)
+            self.refused.update((one.origin, one.sequence) for one in result if not one.accepted)
         for execution in result:
             if execution.origin != NO_ORIGIN:
                 dot = (execution.origin, execution.sequence)
@@ -293,7 +324,6 @@ class Invariants:
     def state_restored(self, node: Machine, index: int) -> None:
         self._seen[node.node_id].applied_index = index
         self.tainted.discard(node.node_id)
-        self.pasts.state_reached(node.node_id, index)
         self._check_digest(node, index)
 
     def _check_digest(self, node: Machine, index: int) -> None:
@@ -314,10 +344,8 @@ class Invariants:
     # What must hold when all is over.
 
     def finished(self) -> None:
-        """Every member has everything that was ever applied anywhere, and nothing else, and tells the same past."""
+        """Every member has everything that was ever applied anywhere, and nothing else."""
         members = self._cluster.members
-        odd = self.pasts.differences(node.node_id for node in members)
-        require(not odd, f"{odd} tell another past than the other nodes")
         last = max(self.decided, default=0)
         for node in members:
             name, journal = node.node_id, node.journal

@@ -6,11 +6,12 @@ import random
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Literal
 
 from raftbook.cluster.intake import Intake
 from raftbook.cluster.member.member import Member
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hello, Message
 from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
@@ -51,17 +52,19 @@ class Machine(ABC):
         """After how many crash points the process is killed. Those of `crash_kinds` count, or all if that is None."""
         self.crash_kinds: frozenset[str] | None = None
         self.crash_loses_power = False
+        self.fork_fault: Literal["refused", "killed", "hangs"] | None = None
+        """The fate of the children that would write its snapshots."""
         self.member: Member
         self.raft: RaftNode
         self.intake: Intake
-        self.feed: Feed | None = None
+        self.service: NodeService
         self._folder: StorageFolder
         self._start_ns: int
         self._scheduler = scheduler
-        self._random = random.Random(f"{seed}/{machine}")  # noqa: S311 (repeatable numbers are wanted)
-        self.wall_clock_ahead_ns = self._random.randrange(-MAX_CLOCK_ERROR_NS, MAX_CLOCK_ERROR_NS)
+        self.random = random.Random(f"{seed}/{machine}")  # noqa: S311 (repeatable numbers are wanted)
+        self.wall_clock_ahead_ns = self.random.randrange(-MAX_CLOCK_ERROR_NS, MAX_CLOCK_ERROR_NS)
         drift = settings.clock_drift
-        self.clock_rate = 1.0 + self._random.uniform(-drift, drift)
+        self.clock_rate = 1.0 + self.random.uniform(-drift, drift)
         self._all_was_durable = False
         self._forget_process()
         self._renew_disk()
@@ -69,6 +72,7 @@ class Machine(ABC):
     def _forget_process(self) -> None:
         """Resets everything that belongs to one process."""
         self.is_paused = self.is_stopping = False
+        self.has_open_doors = True
         self.is_blocked = False
         """Its loop writes a batch, and does nothing else until that is on the disk."""
         self.applied: list[tuple[int, bytes]] = []
@@ -82,7 +86,8 @@ class Machine(ABC):
         self._backlog: deque[Callable[[], object]] = deque()
         self.connected_at: dict[str, float] = {}
         """By peer, when the newest connection came about."""
-        self._step_scheduled = False
+        self.foreign: dict[str, tuple[float, str]] = {}
+        """By peer: when and why the handshake last refused it."""
         self._is_open = False
 
     def _renew_disk(self) -> None:
@@ -105,6 +110,10 @@ class Machine(ABC):
         return self.member.state if hasattr(self, "member") else StateMachine()
 
     @property
+    def feed(self) -> Feed:
+        return self.service.feed
+
+    @property
     def is_silent(self) -> bool:
         """Its process is stopped, or its loop waits for a disk that hangs."""
         return self.is_paused or (self.is_blocked and self.is_disk_stalled)
@@ -119,7 +128,7 @@ class Machine(ABC):
 
     @property
     def has_kept_its_vote(self) -> bool:
-        """Its process began with a vote, and was never a learner."""
+        """Its process began with a vote, and has never had to recover it."""
         return self._folder.is_voter and not self.raft.is_old_copy
 
     @property
@@ -173,11 +182,6 @@ class Machine(ABC):
 
         self._scheduler.after(delay_s, act)
 
-    def schedule_step(self) -> None:
-        if not self._step_scheduled:
-            self._step_scheduled = True
-            self.later(0.0, self._step)
-
     def replica_apply(self, replica: StateReplica, index: int, entry: bytes) -> None:
         """Tests replace this to make applying fail, or slow."""
         replica.apply(index, entry)
@@ -205,6 +209,3 @@ class Machine(ABC):
 
     @abstractmethod
     def _guard(self, action: Callable[[], object]) -> None: ...
-
-    @abstractmethod
-    def _step(self) -> None: ...

@@ -1,34 +1,42 @@
-"""A node in virtual time: the Member of production, with a simulated disk, network, clock and process around it.
+"""A node in virtual time: the NodeService of production, on a simulated disk, transport, event loop and host.
 
-What `NodeService`, `LogWriter` and `SnapshotWriter` do on asyncio's loop, a thread and a forked child, is done here by
-scheduled actions. A process can be killed at every *crash point*: before each operation of its disk, each message
-that it sends and each entry that it applies.
+A process can be killed at every *crash point*: before each operation of its disk, each message that it sends and each
+entry that it applies.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import Final
+from functools import partial
+from tempfile import TemporaryDirectory
+from typing import Final, NoReturn
 
-from raftbook.cluster.member.member import REPORT_S, Member
-from raftbook.cluster.member.recent_results import decode_recent
+from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig
 from raftbook.cluster.member.settings import MemberSettings
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.host import Host
+from raftbook.cluster.node.snapshots import OnPrepared, try_to_prepare
 from raftbook.cluster.replication.network.messages import Hello, Message, Release
+from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.engine.exchange import Exchange
-from raftbook.errors import ProtocolError, RaftbookError, SnapshotError, StorageError
-from raftbook.records.feed import Feed
+from raftbook.errors import BusyError, ProtocolError, RaftbookError, StorageError
 from raftbook.trials.simulation.world.disk import PowerLossError
+from raftbook.trials.simulation.world.event_loop import ProcessLoop
+from raftbook.trials.simulation.world.history import SimulatedHistory, SimulatedReplay, StoredMachine
 from raftbook.trials.simulation.world.invariants import Invariants
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME, Machine
 from raftbook.trials.simulation.world.process import (
-    ProcessKilledError,
+    ProcessEnded,
+    SimulatedChild,
     SimulatedTransport,
-    SimulatedWriters,
+    SimulatedWorker,
     WatchedReplica,
+    WatchedService,
     check_level,
 )
+from raftbook.trials.simulation.world.settings import add_node
 from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command, SessionStep
@@ -40,12 +48,16 @@ SILENT_FOR_S: Final = 2.0
 
 
 class SimulatedNode(Machine):
+    service: WatchedService
+
     def __init__(self, machine: str, cluster: Surroundings[SimulatedNode], checks: Invariants) -> None:
         super().__init__(machine, cluster.seed, cluster.settings, cluster.scheduler)
         self.checks = checks
         self._cluster = cluster
         self._hangs = False
         """It is blocked until `resume_disk`."""
+        self._loops: list[ProcessLoop] = []
+        self._history_folder: TemporaryDirectory[str] | None = None
 
     # Its process.
 
@@ -55,6 +67,7 @@ class SimulatedNode(Machine):
         self.life += 1
         self.is_running = True
         self._forget_process()
+        self._loops.append(ProcessLoop(self.later, self.clock, self._timer_delay_s))
         self._guard(self._open)
         return self.is_running
 
@@ -72,33 +85,75 @@ class SimulatedNode(Machine):
         if self.disk in self.journals:
             self.checks.files_opened(self, self.journal, self._folder.journal, self._all_was_durable)
         self.journals[self.disk] = self._folder.journal
-        replica = WatchedReplica(self, self.checks)
-        self.member = Member(
-            node_id=self.node_id,
-            members=cluster.member_ids,
-            folder=self._folder,
-            transport=SimulatedTransport(cluster.network, self, self.checks),
-            observer=replica,
-            clock=self.clock,
-            wall_clock_ns=self.wall_clock_ns,
-            random_source=self._random,
+        self._worker = SimulatedWorker(self, self._folder.wal)
+        self.service = WatchedService(
+            self._config(),
+            self.node_id,
+            self._folder,
+            lambda _: SimulatedTransport(cluster.network, self, self.checks),
+            self._host(),
             settings=self._member_settings(),
-            wrap_replica=replica.around,
+            wrap_replica=WatchedReplica(self, self.checks, lambda: self.service.last_result).around,
         )
-        if cluster.settings.has_feeds:
-            self.feed = Feed(self.state.exchange, self.state.index, events_kept=FEED_EVENTS)
-            with contextlib.suppress(SnapshotError):  # A bit has flipped.
-                if (recent := self._folder.snapshots.load_recent()) is not None:
-                    self.feed.remember(decode_recent(recent, self.state))
-                    self.checks.recoveries["a node starts with its recent results"] += 1
+        self.member = self.service.member
         self.raft, self.intake = self.member.raft, self.member.intake
         self.raft.electorate.observers = cluster.nodes.keys()
-        self._writers = SimulatedWriters(self, self.checks, self.member, self._folder, cluster.settings, self._random)
-        self._is_open = True
+        self._is_open, self._noted_sequence = True, 0
         self.checks.node_started(self)
-        self._wakes_at = float("inf")
-        self.later(self._random.uniform(0.0, REPORT_S), self._report)
-        self.schedule_step()
+        self.service.start()
+
+    def _host(self) -> Host:
+        return Host(
+            halt=self._halt,
+            clock=self.clock,
+            wall_clock_ns=self.wall_clock_ns,
+            random=self.random,
+            secret_bytes=self.random.randbytes,
+            collect_garbage=lambda: None,
+            log_worker=self._worker,
+            fork=partial(SimulatedChild, self),
+            prepare=self._prepare,
+            new_history=partial(SimulatedHistory, self, self._history_path, self._cluster.settings.history_pause_s),
+            new_replay=partial(SimulatedReplay, self.stored),
+        )
+
+    def _config(self) -> Config:
+        founders = self._cluster.member_ids
+        nodes = tuple(
+            NodeConfig(id=name, peer_address=peer, api_address=api, joins=name not in founders)
+            for name, peer, api, *_ in map(add_node, dict.fromkeys((*founders, self.node_id)))
+        )
+        cluster = ClusterConfig(name=CLUSTER_NAME, durability=Durability.OS)  # Only the history's real file obeys it.
+        return Config(cluster=cluster, nodes=nodes, limits=LimitsConfig(feed_events_kept=FEED_EVENTS))
+
+    def _timer_delay_s(self, delay_s: float) -> float:
+        return delay_s / self.clock_rate + self.random.random() * self._cluster.settings.timers_late_s
+
+    def _prepare(self, installation: Installation, on_done: OnPrepared) -> None:
+        delay_s = self.random.uniform(0.0, self._cluster.settings.longest_installation_s)
+        self.later(delay_s, lambda: on_done(installation, try_to_prepare(installation)))
+
+    def _history_path(self) -> str:
+        self._history_folder = self._history_folder or TemporaryDirectory(prefix="raftbook-simulation-")
+        return self._history_folder.name
+
+    def stored(self) -> StoredMachine:
+        return StoredMachine(self, self._cluster.settings.closed_orders_kept)
+
+    def kill_history(self, *, loses_file: bool = False) -> None:
+        if self._is_open:
+            assert isinstance(self.service.history, SimulatedHistory)
+            self.service.history.kill()
+        if loses_file and self._history_folder is not None:
+            self._history_folder.cleanup()
+            self._history_folder = None
+
+    def close(self) -> None:
+        """The simulation is over."""
+        for loop in self._loops:
+            loop.close()
+            loop.discard_tasks()
+        self.kill_history(loses_file=True)
 
     def _member_settings(self) -> MemberSettings:
         settings = MemberSettings(*(getattr(self._cluster.settings, name) for name in MemberSettings._fields))
@@ -114,24 +169,31 @@ class SimulatedNode(Machine):
     def lose_power(self) -> None:
         """What was not synced is lost, torn or kept, as the seed says."""
         self._die(silently=True)
-        self.disk.lose_power(self._random)
+        self.disk.lose_power(self.random)
 
-    def _halt(self, error: RaftbookError) -> None:
-        """The process ends by itself, and says why."""
+    def _crash(self) -> NoReturn:
+        (self.lose_power if self.crash_loses_power else self.kill)()
+        raise ProcessEnded
+
+    def _halt(self, error: BaseException) -> NoReturn:
+        """An operating failure ends the process. Anything else is a bug, and is raised."""
+        if isinstance(error, PowerLossError):
+            self._crash()
+        if not isinstance(error, RaftbookError):
+            raise error
         self.failure = error
         self.note(f"halts: {error.code}")
         self._cluster.note(f"{self.machine}: {error}")
         self.checks.node_halted(self, error)
-        if self._is_open:
-            with contextlib.suppress(StorageError, ProcessKilledError, PowerLossError):
-                self.member.halts(error)
         self._end(silently=False)
+        raise ProcessEnded
 
     def wipe(self) -> None:
         """A new, empty disk."""
         self.checks.disk_replaced(self)
         assert not self.is_running
         self._renew_disk()
+        self.kill_history(loses_file=True)
 
     def restart(self) -> None:
         """Killed and started at once."""
@@ -187,29 +249,44 @@ class SimulatedNode(Machine):
             self._guard(self._backlog.popleft())
 
     def _guard(self, action: Callable[[], object]) -> None:
-        """Runs `action` in the process. An operating failure ends the process. Anything else is a bug and is raised."""
+        """Runs `action` in the process, and then the checks."""
         outer, self._cluster.entered = self._cluster.entered, self
+        outer_loop = asyncio._get_running_loop()  # noqa: SLF001 (asyncio has these for other loops)
+        asyncio._set_running_loop(self._loops[-1])  # noqa: SLF001
         try:
             action()
-        except (ProcessKilledError, PowerLossError):
-            if self.crash_loses_power:
-                self.lose_power()
-            else:
-                self.kill()
-        except RaftbookError as error:
-            self._halt(error)
+            if self.is_running:
+                self._check()
+        except ProcessEnded:
+            pass
+        except (RaftbookError, PowerLossError) as error:
+            with contextlib.suppress(ProcessEnded):
+                self._halt(error)
         finally:
             self._cluster.entered = outer
+            asyncio._set_running_loop(outer_loop)  # noqa: SLF001
+
+    def _check(self) -> None:
+        if self.intake.last_sequence > self._noted_sequence:
+            # The node's own commands: its addresses, its key, and logoffs of lost FIX connections.
+            first = self._noted_sequence + 1
+            self._taken(first, self.intake.run(self.member.origin, first, MAX_INTEGER, MAX_INTEGER))
+        if self.service.has_stepped:
+            self.service.has_stepped = False
+            self.checks.node_moved(self)
+            self.checks.node_ticked(self)
+        if not (self.service.loop.is_step_scheduled or self.is_blocked):
+            self.checks.node_sleeps(self)
 
     def crash_point(self, kind: str) -> None:
-        """Raises ProcessKilledError if the process is to be killed here."""
+        """Raises ProcessEnded if the process is to be killed here."""
         if self.crash_in is None or (self.crash_kinds is not None and kind not in self.crash_kinds):
             return
         if self.crash_in <= 0:
             self.crash_in = None
             self._cluster.crash_points[kind] += 1
             self.note(f"is killed before {kind}")
-            raise ProcessKilledError
+            self._crash()
         self.crash_in -= 1
 
     def stall_disk(self) -> None:
@@ -222,31 +299,34 @@ class SimulatedNode(Machine):
             self.checks.node_resumed(self)
             self._unblock()
         elif self.is_running and not self.is_blocked:
-            self.later(0.0, self._writers.finish)
+            self.later(0.0, self._worker.resume)
 
     # What a client, a test or the network does to it.
 
     def enter(self, commands: Sequence[Command], origin: str | None = None) -> int:
-        """A client's commands; returns the sequence of the first. See `Member.submit_encoded`."""
+        """A client's commands; returns the sequence of the first. `origin` may be that of batches."""
+        if not self.has_open_doors:
+            raise BusyError("the node stops")
         encoded = self.member.encoded(commands)
         # The log must have what the client sent. The member may only add a `not_after`.
         sent = [
             encode_command(one, decode_command(raw).not_after) for one, (_, raw) in zip(commands, encoded, strict=True)
         ]
-        return self._taken(self.member.submit_encoded(encoded, origin), sent, origin)
+        return self._taken(self.service.submissions.take(commands, encoded, batch_of=origin), sent, origin)
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> int:
         encoded = self.member.encoded_for_session(account, steps)
-        return self._taken(self.member.submit_encoded(encoded), [raw for _, raw in encoded])
+        return self._taken(self.service.submissions.take((), encoded), [raw for _, raw in encoded])
 
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
         """Encoded commands straight into the intake; returns the first dot."""
         first_sequence = self.intake.submit([("account", raw) for raw in raw_commands])
+        self.service.loop.on_taken()
         return self.member.origin, self._taken(first_sequence, raw_commands)
 
     def _taken(self, first_sequence: int, raw_commands: Sequence[bytes], origin: str | None = None) -> int:
         self.checks.taken(origin or self.member.origin, first_sequence, raw_commands)
-        self.schedule_step()
+        self._noted_sequence = self.intake.last_sequence
         return first_sequence
 
     def propose(self, entry: bytes) -> int:
@@ -256,91 +336,64 @@ class SimulatedNode(Machine):
         return index
 
     def transfer_leadership(self) -> None:
-        """As on SIGTERM, before the process ends."""
         self.member.transfer_leadership()
         self.schedule_step()
 
-    def stop(self, then: Callable[[], None]) -> None:
-        """SIGTERM: it hands over, and leaves a snapshot. `then` must end the process."""
-        self.is_stopping = True
-        self.run(self.transfer_leadership)
-        self.later(self._random.uniform(0.0, 0.2), lambda: self._writers.leave_snapshot(then))
+    def schedule_step(self) -> None:
+        self.service.loop.schedule_step()
+
+    def stop(self, then: Callable[[], None] = lambda: None) -> None:
+        """SIGTERM. It calls `then` when the process has ended cleanly."""
+
+        async def close_doors() -> None:
+            self.has_open_doors = False
+
+        async def shut_down() -> None:
+            await self.service.shut_down(
+                close_doors, snapshot_s=self.random.choice((0.3, 7.0)), is_urgent=lambda: False
+            )
+            self.note("has stopped")
+            latest = self._folder.snapshots.latest()
+            self.checks.recoveries["a node that stops leaves a snapshot"] += latest != before
+            self._end(silently=False)
+            then()
+
+        self.is_stopping, before = True, self._folder.snapshots.latest()
+        self._loops[-1].create_task(shut_down())
 
     def on_connected(self, peer: str, hello: Hello) -> None:
         self.note(f"connected to {peer}, fresh {hello.fresh}")
         self.connected_at[peer] = self._cluster.scheduler.now
-        self.member.connected(peer, hello)
-        self.schedule_step()
+        self.service.on_connected(peer, hello)
 
     def on_foreign(self, peer: Machine, reason: str) -> None:
         self.note(f"keeps out {peer.machine}: {reason}")
         self._cluster.refused_handshakes += 1
         if peer.journal.commit_index:
-            self.member.kept_out(peer.node_id)
+            self.foreign[peer.node_id] = self.clock(), reason
 
     def on_disconnected(self, peer: str) -> None:
         self.note(f"disconnected from {peer}")
-        self.member.disconnected(peer)
-        self.schedule_step()
+        self.service.on_disconnected(peer)
 
     def on_message(self, peer: str, message: Message) -> None:
         self._cluster.note_message(self.machine, peer, message)
         self.checks.message_received(self, peer)
         try:
-            self.member.received(peer, message)
+            self.service.on_message(peer, message)
         except ProtocolError as error:
             self.note(f"ends the connection to {peer}: {error}")
             self._cluster.protocol_errors += 1
             network = self._cluster.network
             network.break_connection(self.machine, network.machine_of(peer, self.machine))
-        self._writers.mind_installation()
         self.checks.node_moved(self)
-        self.schedule_step()
-
-    # What NodeService does on its loop.
-
-    def _step(self) -> None:
-        self._step_scheduled = False
-        if self.raft.leads or not self._writers.write_on_loop(then=self._step_member):
-            self._step_member()
-
-    def _step_member(self) -> None:
-        is_more_to_do = self.member.step()
-        self.checks.node_moved(self)
-        self.checks.node_ticked(self)
-        if not (self.raft.leads and self._writers.write_on_loop(then=self._step_if_awaited)):
-            self._writers.kick()
-        if is_more_to_do:
-            self.schedule_step()
-        due_at = self.member.due_at
-        if due_at < self._wakes_at:
-            self._wakes_at = due_at
-            late_s = self._random.uniform(0.0, self._cluster.settings.timers_late_s)
-            self.later(max(0.0, due_at - self.clock()) / self.clock_rate + late_s, lambda: self._wake(due_at))
-
-    def _step_if_awaited(self) -> None:
-        if self.raft.awaits_tick:
-            self.schedule_step()
-
-    def _wake(self, due_at: float) -> None:
-        # Otherwise an earlier timer has replaced this one.
-        if due_at == self._wakes_at:
-            self._wakes_at = float("inf")
-            self._step()
-
-    def _report(self) -> None:
-        origin, first = self.member.origin, self.intake.last_sequence + 1
-        self.member.report()
-        # A leader logs off the FIX connections of nodes that have failed.
-        self.checks.taken(origin, first, self.intake.run(origin, first, MAX_INTEGER, MAX_INTEGER))
-        self._writers.measure()
-        self._writers.mind_snapshots()
-        self.schedule_step()
-        self.later(REPORT_S / self.clock_rate, self._report)
 
     def take_snapshot(self) -> None:
         """As when one is due."""
-        self._writers.take_snapshot()
+        point, writer = self.member.snapshot_point(), self.service.loop.snapshots.writer
+        if point is not None and self.member.has_space_for_snapshots and not (writer.is_busy or self.is_stopping):
+            with contextlib.suppress(StorageError):
+                writer.start(*point, self.member.encode_state)
 
     def note(self, line: str) -> None:
         self._cluster.note(f"{self.machine} {line}")
@@ -350,7 +403,7 @@ class SimulatedNode(Machine):
         self.note("dies")
         self.crash_in = None
         if self._is_open:
-            self._writers.break_off()
+            self._worker.break_off()
         self.disk.fail_after = None
         self._end(silently=silently)
 
@@ -358,6 +411,8 @@ class SimulatedNode(Machine):
         if self._is_open:
             wal = self._folder.wal
             self._all_was_durable = wal.durable_position >= wal.position
+        self._loops[-1].close()
+        self.kill_history()
         self.is_running = False
         self.is_paused = self.is_blocked = self._hangs = False
         self.is_disk_stalled = False

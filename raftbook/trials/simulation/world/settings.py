@@ -51,8 +51,8 @@ class ClusterSettings(NamedTuple):
     """The limits on the reports of FIX sessions are multiples of it."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
-    has_feeds: bool = False
-    """Whether the nodes keep a feed, for an instance."""
+    history_pause_s: float = 60.0
+    """The process of a history rests so long between its turns, unless the node waits for it."""
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:

@@ -214,7 +214,7 @@ class TestSnapshotUnderWay:
         assert outcome["messages_of_one_tick"] == outcome["of_these_empty_snapshots"] > 1000
         assert outcome["tick_s"] > 0.1
 
-    def test_raftbook_sends_the_one_before(self, monkeypatch):
+    def test_raftbook_sends_the_one_before(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -225,8 +225,8 @@ class TestSnapshotUnderWay:
                 leader.take_snapshot()
                 cluster.wait(lambda: leader.status.base_index > follower.status.last_index)
                 # From here on the writing of a snapshot does not come to its end.
-                monkeypatch.setattr(leader._writers, "_write_snapshot", lambda *_what: None)
-            assert leader._writers._snapshot_under_way is not None
+                leader.fork_fault = "hangs"
+            assert leader.service.loop.snapshots.writer.is_busy
             recorder = Recorder(cluster)
             follower.start()
             cluster.wait_applied(index)

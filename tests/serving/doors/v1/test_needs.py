@@ -72,7 +72,7 @@ async def test_what_only_another_node_knows_is_listed(service, http):
 
 async def test_a_broken_link_between_two_other_nodes_is_listed(service, http):
     second = service.cluster_nodes["n2"]
-    second._transport.connected = ("n1",)
+    second.transport.connected = ("n1",)
     assert await needs(http) == [("not_connected", "n2")]
 
 

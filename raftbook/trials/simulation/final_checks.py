@@ -1,0 +1,86 @@
+"""Promises of a healthy cluster. A life tries them after its faults have ended."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from raftbook.records.history.questions import FindItems, Items
+from raftbook.records.history.store import decompress
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.replay import require
+from raftbook.vocabulary.commands import CancelAll
+
+PROBE: Final = CancelAll("probe")
+PENDING_AT_STOP: Final = 36
+"""Every intake has room for so many commands, but not every leader or entry."""
+GAP_S: Final = 90.0
+"""A history must fill a gap within this time. It pauses for a minute after a failed attempt."""
+
+
+def check_idle(cluster: SimulatedCluster) -> None:
+    """An idle cluster lets no command expire, also after a pause that is longer than the life of a command."""
+    cluster.run_for(cluster.random.choice((1.0, 1.0, 1.0, 6.0)))
+    dots = [(node.member.origin, node.enter([PROBE])) for node in cluster.members]
+    _require_accepted(cluster, dots, "an idle cluster")
+
+
+def check_clean_stop(cluster: SimulatedCluster) -> None:
+    """A node that stops cleanly loses nothing that it has taken."""
+    node = cluster.random.choice(cluster.members)
+    origin = cluster.random.choice((None, node.intake.batch_origin))
+    first = node.enter([PROBE] * PENDING_AT_STOP, origin)
+    dots = [(origin or node.member.origin, first + number) for number in range(PENDING_AT_STOP)]
+    node.stop()
+    cluster.wait(lambda: not node.is_running, timeout_s=20.0)
+    require(node.failure is None and node.start(), f"{node.node_id} does not stop and start cleanly: {node.failure}")
+    _require_accepted(cluster, dots, f"the clean stop of {node.node_id}")
+
+
+def _require_accepted(cluster: SimulatedCluster, dots: list[tuple[str, int]], what: str) -> None:
+    checks = cluster.checks
+    cluster.scheduler.run_until(lambda: all(dot in checks.executed for dot in dots), cluster.scheduler.now + 5.0)
+    for dot in dots:
+        require(dot in checks.executed, f"{what} has lost the command {dot}")
+        require(dot not in checks.refused, f"{what} has let the command {dot} expire")
+
+
+def check_histories(cluster: SimulatedCluster) -> None:
+    """Each history has the items of the log, and no lasting gap where some node can still execute the entries."""
+    deadline, up_to = cluster.scheduler.now + GAP_S, min(node.state.index for node in cluster.members)
+    for node in cluster.members:
+        while (end := _end_of_gaps(cluster, node, up_to)) and end > min(map(_replay_begins_at, cluster.members)):
+            require(cluster.scheduler.now < deadline, f"the history of {node.node_id} lacks {end}, which a log has")
+            cluster.run_for(2.0)
+
+
+def _replay_begins_at(node: SimulatedNode) -> int:
+    return node.stored().rebuildable_indexes()[-1][0]
+
+
+def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> int:
+    """Reads the history as a peer would, and compares it. Returns the last index that it lacks, or 0."""
+    after = end = 0
+    found: list[bytes] = []
+    while after < up_to:
+        page = _ask(cluster, node, FindItems(after, up_to, len(found)))
+        if page.complete_from > after + 1:
+            end = page.through
+        else:
+            found += decompress(page.items, page.item_count)
+            logged = [item for index in range(after, page.through) for item in cluster.checks.history[index + 1]]
+            require(found[: len(logged)] == logged, f"the history of {node.node_id} differs from the log after {after}")
+            require(page.through > after or page.item_count, f"the history of {node.node_id} ends at {after}")
+            del found[: len(logged)]
+        after = page.through
+    require(not found, f"the history of {node.node_id} has more items than the log")
+    return end
+
+
+def _ask(cluster: SimulatedCluster, node: SimulatedNode, query: FindItems) -> Items:
+    asked: list[asyncio.Task[Items]] = []
+    node.run(lambda: asked.append(asyncio.create_task(node.service.history.ask(query, Items, timeout_s=2 * GAP_S))))
+    is_done = cluster.scheduler.run_until(lambda: bool(asked) and asked[0].done(), cluster.scheduler.now + GAP_S)
+    require(is_done, f"the history of {node.node_id} does not answer")
+    return asked[0].result()
