@@ -335,4 +335,5 @@ def test_a_node_that_runs_from_an_old_copy_has_no_vote_until_it_has_caught_up():
         cluster.network.heal_all()
         leader.start()
         cluster.settle()
-        assert copied.state.watermarks[next(iter(cluster.checks.acknowledged)).origin] == 6
+        assert len(cluster.checks.acknowledged) >= 6
+        assert all(copied.state.watermarks[origin] >= sequence for origin, sequence, _ in cluster.checks.acknowledged)

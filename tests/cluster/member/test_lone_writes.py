@@ -11,7 +11,8 @@ from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
 
-SETTINGS = ClusterSettings(sync_s=FAST_SYNCS_S, delay_s=(0.0001, 0.0002))
+SETTINGS = ClusterSettings(sync_s=FAST_SYNCS_S, delay_s=(0.0001, 0.0002), storage_margin_bytes=1 << 20)
+"""With a small margin, the thread would measure the disk after each write."""
 RAFT = SETTINGS.raft
 COMMAND = b"no command, and so refused by every node alike"
 
@@ -154,9 +155,9 @@ def test_a_follower_confirms_an_entry_before_it_executes_the_one_before(monkeypa
     ids=["small batches", "large batches", "little room"],
 )
 def test_zeros_are_written_for_small_batches_on_a_disk_with_room(command, free_bytes, has_zeros):
-    with make_cluster(zeros_bytes=100_000) as cluster:
+    with make_cluster(zeros_bytes=100_000, storage_margin_bytes=4_000) as cluster:
         for node in cluster.running:
-            node.disk.capacity_bytes = free_bytes and free_bytes + SETTINGS.storage_margin_bytes
+            node.disk.capacity_bytes = free_bytes and free_bytes + cluster.settings.storage_margin_bytes
         leader = cluster.settle()
         for _ in range(20):
             order(cluster, leader, command)

@@ -31,7 +31,7 @@ def test_members_write_them_in_turns():
     with SimulatedCluster(seed=1, settings=settings) as cluster:
         leader = cluster.settle()
         bases: dict[str, list[int]] = {node_id: [] for node_id in cluster.nodes}
-        while leader.status.last_index < 2 * entries + entries // 3:
+        while len(bases["n1"]) < 2 and leader.status.last_index < 3 * entries:
             cluster.wait_applied(leader.propose(b"entry"), *cluster.nodes)
             for node_id, node in cluster.nodes.items():
                 if node.status.base_index not in (0, *bases[node_id]):

@@ -61,10 +61,10 @@ async def test_only_one_mark_waits_for_a_thread_that_hangs():
 async def test_the_loop_leaves_a_disk_alone_that_has_hung_in_other_work(work, took_s, monkeypatch):
     leader = busy_leader()
     wal, now = leader._folder.wal, [0.0]
-    leader.loop.writer.clock = lambda: now[-1]
+    leader._worker._clock = lambda: now[-1]
     monkeypatch.setattr(type(wal), "write_zeros" if work == "zeros" else "compact", lambda *_: now.append(took_s))
     if work == "zeros":
-        leader._write_zeros()
+        leader.loop.writer.call(lambda: wal.write_zeros(1))
     else:
         leader.loop.writer.compact(1)
     leader.execute(Tick())

@@ -361,7 +361,7 @@ class TestVoters:
             cluster.scheduler.after(1.1 + crash_ms / 1000, cluster.nodes["n4"].restart)
             change(cluster, "12345")
             change(cluster, "345")
-            cluster.wait(lambda: cluster.nodes["n2"].is_running)
+            cluster.wait(lambda: cluster.nodes["n2"].life == 2)
             for _ in range(2):
                 leader = cluster.settle()
                 for number in range(10):

@@ -90,8 +90,7 @@ class TestSnapshots:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
             index = fill(cluster, leader)
-            leader.take_snapshot()
-            cluster.run_for(0.5)
+            compact(cluster, leader)
             last = fill(cluster, leader)
             info = leader._folder.snapshots.latest()
             assert info is not None
@@ -272,7 +271,7 @@ class TestInstallation:
             cluster.settle()
             assert follower.restored_at == [installation.info.index]
             leader.propose(b"more")
-            cluster.settle()
+            cluster.wait(lambda: cluster.is_healthy and not leader.service.loop.snapshots.writer.is_busy)
             leader.take_snapshot()
             cluster.wait(lambda: leader.status.base_index == leader.status.last_index)
 

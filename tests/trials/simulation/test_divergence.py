@@ -150,11 +150,12 @@ def test_a_state_that_contradicts_itself_is_found_out_before_it_becomes_a_snapsh
     with acme_cluster(5) as cluster:
         leader = with_resting_order(cluster)
         flip_a_bit(cluster, leader)
+        with pytest.raises(StateDivergedError, match=rf"quantity = filled \+ leaves .* --id {leader.node_id}"):
+            leader.member.encode_state()
         leader.run(leader.take_snapshot)
-        assert not leader.is_running
+        cluster.wait(lambda: not leader.is_running, timeout_s=0.5)
         assert isinstance(leader.failure, StateDivergedError)
-        assert "quantity = filled + leaves + canceled" in str(leader.failure)
-        assert f"raftbook node rebuild --config FILE --id {leader.node_id}" in str(leader.failure)
+        assert "raftbook node rebuild" in str(leader.failure)
         assert [name for name in leader.disk.names() if name.startswith("snapshot")] == []
         assert not leader.start(), "it is to be rebuilt"
         leader.wipe()

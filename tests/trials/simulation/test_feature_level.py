@@ -14,7 +14,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.tiers import seeds
 from tests.trials.simulation.markets import acme_cluster
 
-FOUNDERS = [AddNode(f"n{number}", f"n{number}:7101", f"n{number}:8101", is_voter=True) for number in (1, 2, 3)]
+FOUNDERS = [AddNode(f"n{number}", f"n{number}:7000", f"n{number}:8000", is_voter=True) for number in (1, 2, 3)]
 
 
 def new_cluster(seed=1):

@@ -34,8 +34,11 @@ SHORT = {
     "a dot that such a leader repeats is executed once",
     "a client order id is one order",
     "a transfer counts once",
+    "an acknowledgement wakes the leader",
+    "the loop hears of a batch after its sync",
+    "a node that stops passes its commands on",
 }
-"""Their lives are short, and reach Raft, the log, the intake, the engine and money. The other remedies are `long`."""
+"""Their lives are short, and reach Raft, the log, the intake, the loop, the engine and money. The others are `long`."""
 
 
 @pytest.mark.quick

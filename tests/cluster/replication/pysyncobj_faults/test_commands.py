@@ -148,7 +148,6 @@ class TestLongReplay:
             for number in range(100):
                 node.propose(b"%d" % number)
             cluster.settle()
-            node.restart()
             apply = node.replica_apply
             longest = 0
 
@@ -157,6 +156,8 @@ class TestLongReplay:
                 apply(replica, index, entry)
 
             node.replica_apply = slow_apply
+            node.restart()
+            longest = len(node.applied)
             tick = node.raft.tick
 
             def watched_tick() -> None:

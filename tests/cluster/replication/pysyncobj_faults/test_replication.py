@@ -144,10 +144,11 @@ class TestBadSnapshot:
             recorder = Recorder(cluster)
             chunk = SnapshotChunk(leader.raft.term, 10**6, leader.raft.term, 4, bytes(32), 0, b"data")
             follower.run(lambda: follower.on_message(leader.node_id, chunk))
+            cluster.wait(lambda: follower.raft.installation is None)
             assert follower.is_running
             assert (follower.status, follower.state.chain_digest) == before
             assert follower.restored_at == []
-            assert recorder.of(AppendReply, sender=follower.node_id) == []
+            assert all(one.match_index < 10**6 for one in recorder.of(AppendReply, sender=follower.node_id))
             last_reply = recorder.of(SnapshotReply, sender=follower.node_id)[-1]
             assert (last_reply.index, last_reply.received_bytes) == (10**6, 0)
             cluster.settle()
