@@ -29,14 +29,14 @@ async def open_names(trader):
 
 def before_each(service, kind, action):
     """`action` runs when the node is about to take a command of this kind."""
-    take = service.submissions._take
+    take = service.submissions.take
 
     def taking(commands, *more):
         if isinstance(commands[0], kind):
             action()
         return take(commands, *more)
 
-    service.submissions._take = taking
+    service.submissions.take = taking
 
 
 async def test_an_order_can_be_canceled_and_replaced_in_one_request(alice):
@@ -118,7 +118,7 @@ async def test_only_a_part_whose_outcome_is_known_is_called_a_failure(alice, ser
     before_each(service, NewOrder, lambda: setattr(service, "busy_answers", 1))
     status, document = await replace(alice, cancelOrderId=1)
     assert (status, document["data"]["newOrderResponse"]["code"]) == (409, -1003)
-    del service.submissions._take
+    del service.submissions.take
     before_each(service, NewOrder, service.stall)
     status, document = await replace(alice, cancelOrderId=2)
     assert (status, document["code"]) == (503, -1007)

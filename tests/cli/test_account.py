@@ -153,7 +153,7 @@ def test_what_the_node_refuses_is_told(node):
 
 def test_a_key_whose_first_answer_was_lost_is_created_all_the_same(node, monkeypatch):
     """The client sends the command again, and hears that the key exists: it is this one."""
-    take = node.submissions._take
+    take = node.submissions.take
     lost = []
 
     def lose_the_first_answer(*taken):
@@ -163,7 +163,7 @@ def test_a_key_whose_first_answer_was_lost_is_created_all_the_same(node, monkeyp
             raise BusyError("the answer is lost", retry_after_s=0.01)
         return first_sequence
 
-    monkeypatch.setattr(node.submissions, "_take", lose_the_first_answer)
+    monkeypatch.setattr(node.submissions, "take", lose_the_first_answer)
     made = told(run("create", "desk", "--role", "read", node=node))
     assert lost
     assert made["key_id"] in node.state.exchange.api_keys.records

@@ -191,13 +191,13 @@ async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_fi
 async def test_both_copies_carry_the_same_time(client, nodes):
     await client.book("ACME")
     entered = []
-    take = nodes.service.submissions._take
+    take = nodes.service.submissions.take
 
     def noted(commands, encoded):
         entered.extend(commands)
         return take(commands, encoded)
 
-    nodes.service.submissions._take = noted
+    nodes.service.submissions.take = noted
     nodes.service.stall()
     before = nodes.service.log_time_now
     answering = asyncio.create_task(client.submit(new("a1")))

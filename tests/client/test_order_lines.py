@@ -25,13 +25,13 @@ from tests.support.stream_client import open_stream
 @pytest.fixture
 def ways(nodes, monkeypatch):
     """How each command has come to the node."""
-    ways, take = [], nodes.service.submissions._take
+    ways, take = [], nodes.service.submissions.take
 
     def noted(commands, encoded):
         ways.extend("binary" if type(command).__name__ == "EncodedOrder" else "json" for command in commands)
         return take(commands, encoded)
 
-    monkeypatch.setattr(nodes.service.submissions, "_take", noted)
+    monkeypatch.setattr(nodes.service.submissions, "take", noted)
     return ways
 
 

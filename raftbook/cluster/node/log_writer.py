@@ -163,14 +163,13 @@ class LogWriter:
         """Blocks the loop until the batch is on disk. Then it calls only `then`, with the seconds that this took."""
         assert not self.is_busy
         self.is_busy = True
+        self.worker.block(partial(self.wal.write_unmarked, batch), partial(self._written_here, batch, then))
 
-        def written(took_s: float) -> None:
-            self.is_busy = False
-            if self.watch.is_outdated(self.wal.size_bytes):
-                self.measure()
-            then(batch, took_s)
-
-        self.worker.block(lambda: self.wal.write_unmarked(batch), written)
+    def _written_here(self, batch: Batch, then: Callable[[Batch, float], None], took_s: float) -> None:
+        self.is_busy = False
+        if self.watch.is_outdated(self.wal.size_bytes):
+            self.measure()
+        then(batch, took_s)
 
     def compact(self, index: int) -> None:
         """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
@@ -230,7 +229,7 @@ class LogWriter:
     # In the thread.
 
     def _write(self, batch: Batch) -> None:
-        took_s = self.worker.timed(lambda: self.wal.write_batch(batch))
+        took_s = self.worker.timed(partial(self.wal.write_batch, batch))
         log_bytes = self.wal.size_bytes
         figures = self.watch.measure(log_bytes) if self.watch.is_outdated(log_bytes) else None
         self.worker.tell(partial(self._written, batch, took_s, figures))

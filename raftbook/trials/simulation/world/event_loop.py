@@ -22,12 +22,12 @@ class ProcessLoop(asyncio.BaseEventLoop):
     def time(self) -> float:
         return self._clock()
 
-    def call_soon(self, callback: Callable[..., object], *args: Any, **_: Any) -> Any:
+    def call_soon(self, callback: Callable[..., object], *args: Any, **_: Any) -> Any:  # type: ignore[override]
         handle = asyncio.Handle(callback, args, self)
         self._plan(0.0, handle, callback, args)
         return handle
 
-    def call_at(self, when: float, callback: Callable[..., object], *args: Any, **_: Any) -> Any:
+    def call_at(self, when: float, callback: Callable[..., object], *args: Any, **_: Any) -> Any:  # type: ignore[override]
         handle = asyncio.TimerHandle(when, callback, args, self)
         self._plan(self._true_delay_s(max(0.0, when - self._clock())), handle, callback, args)
         return handle

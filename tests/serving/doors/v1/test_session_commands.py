@@ -64,7 +64,7 @@ def test_an_exchange_in_memory_takes_none():
 
 async def test_their_reports_are_as_openapi_says(service, http):
     commands = (*ONE_OF_EACH, ONE_OF_EACH[1])
-    first = service.submissions._take(commands, [("alice", encode_logged(command)) for command in commands])
+    first = service.submissions.take(commands, [("alice", encode_logged(command)) for command in commands])
     paths = [f"/v1/submissions/{service.origin}/{first + place}" for place in range(len(commands))]
     logon, request, *_, stale = [(await http.get(path, params={"wait_s": 5})).json() for path in paths]
     assert logon["events"][0].items() >= {"event": "session_changed", "suffix": "desk2", "connection": 1}.items()
