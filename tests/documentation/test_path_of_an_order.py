@@ -27,8 +27,6 @@ ALWAYS_AT_WORK = {
     "basics/jobs.py",
     "basics/garbage_collector.py",
     "cluster/node/snapshots.py",
-    "cluster/node/replaced_states.py",
-    "basics/jobs.py",
     "security/logs.py",
     "vocabulary/types.py",
 }
