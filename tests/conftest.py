@@ -68,8 +68,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item):
-    """The quick tests in `IN_VIRTUAL_TIME` run in virtual time, unless they have the marker `real_loop`."""
-    is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) == "quick"
+    """Quick tests and campaigns in `IN_VIRTUAL_TIME` run in virtual time, unless they have the marker `real_loop`."""
+    is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) in ("quick", "campaign")
     if is_virtual and item.get_closest_marker("real_loop") is None:
         return {"virtual": _seeded_virtual_loop}
     return {"real": asyncio.new_event_loop}

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
+pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
+
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = ("raftbook", "raftbook_bench", "cli")
 

@@ -19,6 +19,8 @@ import hatch_build
 from raftbook.engine import is_compiled
 from tests.test_architecture import parse
 
+pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
+
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 SOURCES = hatch_build.sources(PROJECT_ROOT)
 

@@ -19,6 +19,8 @@ import pytest
 
 from tests.test_architecture import MODULES, PACKAGES, TREE, within
 
+pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
+
 PURE_LIBRARIES = {
     *("abc", "base64", "bisect", "codecs", "collections", "contextlib.suppress", "csv", "dataclasses", "datetime"),
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),

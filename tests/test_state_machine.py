@@ -177,6 +177,7 @@ def test_bytes_that_are_no_command_are_answered_in_their_place():
 @given(
     st.lists(st.binary(max_size=60) | st.builds(encode_entry, timestamps, st.lists(raw_runs, max_size=3)), max_size=6)
 )
+@pytest.mark.campaign
 def test_any_bytes_in_the_log_give_the_same_answer_on_every_node(raws):
     log = list(enumerate(raws, 1))
     try:

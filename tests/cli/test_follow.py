@@ -97,6 +97,7 @@ def assert_refused(url, file, words):
 
 
 @pytest.mark.parametrize("page_items", [3, 4, 4096])
+@pytest.mark.campaign
 def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch, page_items):
     monkeypatch.setattr(history, "STRETCH_ITEMS", page_items)
     with served_node(*PAST) as url:
@@ -296,6 +297,7 @@ def test_it_outlasts_an_outage_but_gives_up_after_a_minute_of_refusals(file, mon
 
 
 @pytest.mark.parametrize("is_committed", [False, True])
+@pytest.mark.campaign
 def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committed):
     """Each write fails once: in the middle of its transaction, or after it."""
     monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
@@ -421,6 +423,7 @@ def test_a_copy_learns_the_id_that_its_cluster_gets(file):
     assert run(file, "SELECT cluster FROM raftbook_position") == with_id != [("test",)]
 
 
+@pytest.mark.campaign
 def test_generated_orders_of_all_kinds_are_copied(file):
     def trade_at(node):
         def now():

@@ -219,6 +219,7 @@ class TestSixtyFourBits:
 
     @given(data=st.data())
     @settings(max_examples=tries(40))
+    @pytest.mark.campaign
     def test_whatever_stands_at_the_edge_is_answered(self, data):
         edge = st.sampled_from(EDGES)
         number = edge.map(partial(Number, decimals=0))

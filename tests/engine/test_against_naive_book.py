@@ -499,6 +499,7 @@ def command_of(drawn, refused: list[NewOrder], now: int, lifetime: int | None):
 
 
 @given(timed_order_commands, st.data())
+@pytest.mark.campaign
 def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(timed_commands, data):
     both = SideBySide(CLOSED_ORDERS_KEPT)
     both.apply(0, INSTRUMENTS)

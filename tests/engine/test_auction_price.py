@@ -109,6 +109,7 @@ def test_a_plain_call_can_name_the_floor_of_a_contract_as_0():
 
 
 @pytest.mark.parametrize("is_contract", [False, True])
+@pytest.mark.campaign
 def test_no_order_with_a_better_limit_than_the_price_is_left_over(is_contract):
     """Also, no other price trades more, no order trades beyond its limit, and the indication was true."""
     numbers = Random(1)

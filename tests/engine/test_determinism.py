@@ -173,6 +173,7 @@ def encoded_again(raw):
     return raw if isinstance(command, Malformed) else encode_logged(command)
 
 
+@pytest.mark.campaign
 def test_the_logs_hold_everything_there_is(all_logs):
     kinds, statuses, terms, names = set(), set(), set(), set()
     for log in all_logs.values():

@@ -36,6 +36,7 @@ def executions_of(*commands):
     return exchange_with().apply(2, Entry(0, (Run("other", 1, commands),)))
 
 
+@pytest.mark.campaign
 def test_exchanges_in_several_threads_share_nothing():
     """A node restores a snapshot in a thread while its loop executes orders."""
 

@@ -190,6 +190,7 @@ def test_founders_that_are_being_rebuilt_found_nothing():
 @pytest.mark.parametrize("snapshot_entries", [10**9, 4])
 @pytest.mark.parametrize("new_commands", [0, 10, 30])
 @pytest.mark.parametrize("has_id", [True, False])
+@pytest.mark.campaign
 def test_two_empty_founders_leave_the_survivor_all_that_it_has(has_id, new_commands, snapshot_entries):
     with make_cluster(has_id=has_id, snapshot_entries=snapshot_entries, retain_entries=2) as cluster:
         trade(cluster, 10)

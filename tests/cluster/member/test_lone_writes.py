@@ -177,6 +177,7 @@ def test_a_full_disk_is_left_to_the_thread():
 @pytest.mark.parametrize("loses_power", [False, True])
 @pytest.mark.parametrize("crash_in", range(3))
 @pytest.mark.parametrize("zeros_bytes", [0, 5000])
+@pytest.mark.campaign
 def test_all_nodes_die_at_the_same_point_of_their_writes_and_lose_nothing(zeros_bytes, crash_in, loses_power):
     with make_cluster(zeros_bytes=zeros_bytes) as cluster:
         leader = warmed_up(cluster)

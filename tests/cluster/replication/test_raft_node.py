@@ -78,6 +78,7 @@ class TestElections:
             cluster.settle()
 
     @pytest.mark.parametrize("crash_ms", range(0, 700, 23))
+    @pytest.mark.campaign
     def test_a_founder_that_crashes_in_the_first_moments_blocks_nobody(self, crash_ms):
         with make_cluster(seed=crash_ms) as cluster:
             cluster.run_for(crash_ms / 1000)

@@ -49,6 +49,7 @@ def test_a_public_event_names_no_trader(events):
             }, shown
 
 
+@pytest.mark.campaign
 def test_only_keys_adjustments_and_the_refusals_of_sessions_are_neither_public_nor_of_an_account(events):
     hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
     of_adjustments = {EventKind.ADJUSTMENT_MADE, EventKind.ADJUSTMENT_REJECTED}

@@ -109,6 +109,7 @@ def test_they_outlive_a_copy_while_both_files_are_trimmed(tmp_path, monkeypatch)
 
 @pytest.mark.parametrize("is_same_log", [True, False])
 @pytest.mark.parametrize("step_ns", [3 * HOUR_NS + 1, 3 * HOUR_NS], ids=["commands", "whole seconds"])
+@pytest.mark.campaign
 def test_after_a_cut_into_the_removed_part_they_hold_only_if_the_same_log_comes_again(tmp_path, is_same_log, step_ns):
     played = weeks(step_ns)
     with closing(filled(tmp_path / "a", played)) as store:

@@ -161,6 +161,7 @@ def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_
                 assert found == (expected if is_whole_before or is_whole_after else None), (life, account, holes)
 
 
+@pytest.mark.campaign
 def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):
     played, numbers, outcomes = adjusted_market(), Random(1), set()
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]

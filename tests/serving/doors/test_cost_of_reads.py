@@ -227,6 +227,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
 
 @pytest.mark.interpreted
 @pytest.mark.campaign
+@pytest.mark.real_loop
 async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer(monkeypatch):
     monkeypatch.setattr(Timers, "_on_timer", lambda *_: None)  # Its work would count for a read, on a slow machine.
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)

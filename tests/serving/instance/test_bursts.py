@@ -29,6 +29,7 @@ async def after_burst(tmp_path, stack, entries):
 
 
 @pytest.mark.parametrize("step_bytes", [delivery.STEP_TAPE_BYTES, 600], ids=["at once", "in steps"])
+@pytest.mark.campaign
 async def test_a_burst_of_more_events_than_a_node_keeps_is_checked(tmp_path, stack, monkeypatch, step_bytes):
     monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", step_bytes)
     assert await after_burst(tmp_path, stack, 30) == ([], ["some fills of an account are not checked"])

@@ -146,6 +146,7 @@ async def assert_stalled(instance):
 
 
 @pytest.mark.parametrize("trades_between", [0, 2], ids=["the last one", "an earlier one"])
+@pytest.mark.campaign
 async def test_a_replayed_checkpoint_makes_the_books_stale_and_accuses_nobody(venue, trades_between):
     instance = await venue.instance()
     await venue.trade(1)
@@ -155,6 +156,7 @@ async def test_a_replayed_checkpoint_makes_the_books_stale_and_accuses_nobody(ve
     await assert_stalled(instance)
 
 
+@pytest.mark.campaign
 async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
     instance = await venue.instance()
     await instance.stop()
@@ -165,6 +167,7 @@ async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
     await assert_stalled(await venue.instance(waits=False))
 
 
+@pytest.mark.campaign
 async def test_books_that_a_majority_has_signed_earlier_do_not_count(venue):
     client = await venue.client(next(iter(venue.nodes)))
     old = await client.signed("/v1/checkpoint", {"live_books": "true"}, await client.voters())
@@ -184,6 +187,7 @@ async def test_a_receipt_for_another_trade_is_not_taken(venue):
         await client.fill_receipt(2)
 
 
+@pytest.mark.campaign
 async def test_one_node_that_refuses_the_key_does_not_stop_the_instance(venue):
     instance = await venue.instance()
     liar = instance.source

@@ -153,6 +153,7 @@ async def test_a_node_that_signs_in_place_of_the_voters_is_no_majority(venue, cl
             await client.signed(FILL[0], {"trade_id": "1"}, voters)
 
 
+@pytest.mark.campaign
 async def test_a_node_that_repeats_an_old_checkpoint_makes_the_books_stale(venue, client):
     instance = await venue.instance()
     await venue.trade(1)
@@ -176,6 +177,7 @@ def slow_down_others(venue):
     return fastest
 
 
+@pytest.mark.campaign
 async def test_the_fastest_node_cannot_keep_an_instance_stale_with_old_checkpoints(venue):
     fastest = slow_down_others(venue)
     instance = await venue.instance()
@@ -201,6 +203,7 @@ async def test_an_instance_does_not_return_to_the_fastest_node_after_its_lie(ven
     assert (await assert_sound(instance, venue))["node_url"] != fastest
 
 
+@pytest.mark.campaign
 async def test_an_outage_behind_a_proxy_is_no_lie(venue):
     public, _ = hide_others(venue, silently=True)
     instance = await venue.instance()

@@ -90,6 +90,7 @@ class TestReading:
 
 
 @pytest.mark.parametrize("path", ["/v1/orders", "/v1/book/ACME?level=3"])
+@pytest.mark.campaign
 async def test_a_large_answer_is_true_for_its_log_index_whatever_is_entered_while_it_is_made(path, monkeypatch):
     read_by_children(monkeypatch, 4_000)
     service = MemoryNode()

@@ -6,6 +6,8 @@ from collections import Counter
 from hashlib import blake2b
 from itertools import islice
 
+import pytest
+
 from raftbook.engine import (
     AddInstrument,
     Entry,
@@ -76,6 +78,7 @@ def events_of(seed, count, backed=()):
     exchange.check()
 
 
+@pytest.mark.campaign
 def test_an_engine_that_is_fed_with_it_does_all_that_it_can():
     """Of each event and reason some are seen, so that lives which trade it live through all of them."""
     seen: Counter[str] = Counter()
@@ -97,6 +100,7 @@ def test_an_engine_that_is_fed_with_it_does_all_that_it_can():
     assert accepted > 3_000
 
 
+@pytest.mark.campaign
 def test_with_money_it_does_all_that_there_is_about_money():
     seen: Counter[str] = Counter()
     for command, execution in (pair for seed in range(6) for pair in events_of(seed, 1_200, backed=("COIN",))):

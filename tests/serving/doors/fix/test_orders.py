@@ -273,6 +273,7 @@ def test_a_note_keeps_what_a_refusal_repeats_and_cuts_only_what_does_not_fit():
 
 
 @pytest.mark.parametrize(("kept_count", "request_count"), [(200, 300), (2_600, 2_600)])
+@pytest.mark.campaign
 def test_a_cancel_reject_does_not_depend_on_the_messages_that_were_made_before_it(kept_count, request_count):
     draw, venue, steps = random.Random(1), Venue(), []
     exchange = venue.exchange

@@ -190,6 +190,7 @@ class OnlyContracts(Decimals):
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command["op"])
 @pytest.mark.campaign
+@pytest.mark.real_loop
 async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, command):
     """But for what JSON Schema cannot say: digits that do not fit 64 bits, more than 18 decimals."""
     check = OpenApiCheck(document)

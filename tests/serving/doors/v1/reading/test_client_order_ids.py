@@ -9,6 +9,7 @@ import json
 from itertools import count
 
 import httpx
+import pytest
 from hypothesis import HealthCheck, example, given, settings
 from rich.console import Console
 
@@ -46,13 +47,17 @@ def read_file(content):
     return [command_from_json(line.text) for line in (*reader.feed(content), *reader.finish())]
 
 
+@pytest.fixture
+async def transport(service):
+    return httpx.ASGITransport(NodeApp(service))
+
+
 @nasty_examples
 @settings(max_examples=tries(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(client_order_ids)
-async def test_an_id_is_the_same_on_its_whole_way(http, service, name):
+async def test_an_id_is_the_same_on_its_whole_way(http, service, transport, name):
     account = next(accounts)
     entered = order(name, account=account)
-    transport = httpx.ASGITransport(NodeApp(service))
     async with RaftbookClient("http://localhost", transport=transport) as client:
         report = await client.submit({"op": "new", **entered})
         assert report["order"]["client_order_id"] == report["events"][0]["client_order_id"] == name

@@ -29,6 +29,7 @@ async def deep_market(market, monkeypatch, request):
 
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
+@pytest.mark.campaign
 async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_whole(deep_market, client, encoding):
     await client.say("subscribe", **DEEP_BOOK, encoding=encoding)
     for number in range(3):

@@ -127,6 +127,7 @@ async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
     assert json.loads((await market.http.get("/v1/book/ACME")).text)["bids"] == []
 
 
+@pytest.mark.campaign
 async def test_a_subscriber_that_is_far_behind_gets_the_tape_only_as_fast_as_it_reads(monkeypatch):
     monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", 1_000)
     async with open_stream_market() as market, open_deaf_stream(market.url) as client:
