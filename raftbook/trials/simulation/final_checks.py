@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from typing import Final, TypeVar
 
-from raftbook.records.history.questions import FindItems, Items
+from raftbook.records.history.questions import Candles, FindCandles, FindItems, Items, Query
 from raftbook.records.history.store import decompress
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
 from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.types import MAX_INTEGER
+
+_AnswerT = TypeVar("_AnswerT")
 
 PROBE: Final = CancelAll("probe")
 PENDING_AT_STOP: Final = 36
@@ -49,14 +52,21 @@ def _require_accepted(cluster: SimulatedCluster, dots: list[tuple[str, int]], wh
 def check_histories(cluster: SimulatedCluster) -> None:
     """Each history has the items of the log, and no lasting gap where some node can still execute the entries."""
     deadline, up_to = cluster.scheduler.now + GAP_S, min(node.state.index for node in cluster.members)
+    candles_at: dict[int, Candles] = {}
     for node in cluster.members:
         while (end := _end_of_gaps(cluster, node, up_to)) and end > min(map(_replay_begins_at, cluster.members)):
             require(cluster.scheduler.now < deadline, f"the history of {node.node_id} lacks {end}, which a log has")
             cluster.run_for(2.0)
+        index, candles = node.state.index, _ask(cluster, node, FindCandles("ACME", "1m", 1_000), Candles)
+        if not end and node.state.index == index:
+            require(
+                candles_at.setdefault(index, candles) == candles, f"{node.node_id} has other candles than its peers"
+            )
 
 
 def _replay_begins_at(node: SimulatedNode) -> int:
-    return node.stored().rebuildable_indexes()[-1][0]
+    """A flipped bit may be left in an older snapshot, so such a node does not count."""
+    return MAX_INTEGER if node.disk.is_damaged else node.stored().rebuildable_indexes()[-1][0]
 
 
 def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> int:
@@ -64,7 +74,7 @@ def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> 
     after = end = 0
     found: list[bytes] = []
     while after < up_to:
-        page = _ask(cluster, node, FindItems(after, up_to, len(found)))
+        page = _ask(cluster, node, FindItems(after, up_to, len(found)), Items)
         if page.complete_from > after + 1:
             end = page.through
         else:
@@ -78,9 +88,9 @@ def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> 
     return end
 
 
-def _ask(cluster: SimulatedCluster, node: SimulatedNode, query: FindItems) -> Items:
-    asked: list[asyncio.Task[Items]] = []
-    node.run(lambda: asked.append(asyncio.create_task(node.service.history.ask(query, Items, timeout_s=2 * GAP_S))))
+def _ask(cluster: SimulatedCluster, node: SimulatedNode, query: Query, kind: type[_AnswerT]) -> _AnswerT:
+    asked: list[asyncio.Task[_AnswerT]] = []
+    node.run(lambda: asked.append(asyncio.create_task(node.service.history.ask(query, kind, timeout_s=2 * GAP_S))))
     is_done = cluster.scheduler.run_until(lambda: bool(asked) and asked[0].done(), cluster.scheduler.now + GAP_S)
     require(is_done, f"the history of {node.node_id} does not answer")
     return asked[0].result()

@@ -93,7 +93,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         cluster.story = story
         random_source, checks = cluster.random, cluster.checks
         nemesis = Nemesis(cluster, mix)
-        checks.wrong_clocks, checks.needs_wake_ups = nemesis.wrong_clocks, True
+        checks.wrong_clocks, checks.is_unscripted = nemesis.wrong_clocks, True
         pause_s = nemesis.pace_s * random_source.choice((1, 4, 12))
         sets_not_after = random_source.random() < 0.5
         clients = [

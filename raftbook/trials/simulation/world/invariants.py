@@ -5,7 +5,8 @@ An order that is reported as accepted is final, wherever and how often it is ent
 - **Durability**: when a leader says for the first time that an entry is committed, or applies it, the entry is on the
   disks of a majority of its voters. What a process knew to be on its disk, entries, term and vote, the next one finds.
   No crash and no failed write leaves a log that counts as damaged.
-  No node acknowledges an entry before its disk has synced it.
+  No node acknowledges an entry before its disk has synced it, or one that its leader does not have.
+  A node that has lost its disk does not vote until it has its committed entries again.
 - **No missed wake-up**: a node that could commit, apply or write something has a step to come.
 - **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
 - **Exactly once**: a submission is executed at one index, with the bytes that a node took.
@@ -37,7 +38,14 @@ from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.cluster.replication.membership import decode_voters, is_majority
 from raftbook.cluster.replication.network.binding import decode_cluster_id
-from raftbook.cluster.replication.network.messages import AppendEntries, AppendReply, CommitNotice, Message, TimeoutNow
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    Message,
+    TimeoutNow,
+    VoteReply,
+)
 from raftbook.engine.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.records.history.items import CHANGES_LEVEL
@@ -69,7 +77,6 @@ class _Seen:
     progress: tuple[int, int] = (0, 0)
     """Term and commit index."""
     applied_index: int = 0
-    acknowledged_index: int = 0
     elected: tuple[int, float] = (0, 0.0)
     """The last term that it has led, and when it began to."""
 
@@ -86,6 +93,8 @@ class Invariants:
         after_raise = (*founders, *founding, *cluster.settings.founding_limits)
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
+        self._lost_up_to: Counter[str] = Counter()
+        """By node, the last committed entry on the disk that it has lost."""
         self._highest_term = 0
         self._transfers: set[tuple[str, int]] = set()
         """(node, term): a leader has asked the node to begin this term."""
@@ -95,8 +104,8 @@ class Invariants:
         """Whether `wrong_clocks` once were half of the voters. Log time never goes back."""
         self.history: dict[int, list[bytes]] = {}
         """By index, the items that every history must have."""
-        self.needs_wake_ups = False
-        """Whether a node must never sleep on work. Tests that reach past its loop would break that."""
+        self.is_unscripted = False
+        """No test forges messages, or reaches past the loop of a node. Some checks hold only then."""
         self.leaders: dict[int, str] = {}
         """By term."""
         self.decided: dict[int, Decided] = {}
@@ -144,7 +153,10 @@ class Invariants:
         require(not is_false_alarm, f"{node.node_id} finds its log damaged, though no bit has flipped: {error}")
 
     def disk_replaced(self, node: Machine) -> None:
-        """Only the checks of accidents need this."""
+        if node.disk in node.journals:
+            self._lost_up_to[node.node_id] = min(
+                node.journal.durable_index, self._committed_index, node.journal.commit_index
+            )
 
     def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
         """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""
@@ -199,23 +211,29 @@ class Invariants:
             require(has_committed, f"{what}, before it has committed an entry of term {term}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
-        """It may acknowledge entries, tell others what is committed, or transfer leadership."""
+        """It may acknowledge entries, vote, tell others what is committed, or transfer leadership."""
         if isinstance(message, TimeoutNow):
             self._transfers.add((peer, message.term + 1))
-        elif type(message) is AppendReply:
-            index, seen = message.match_index, self._seen[node.node_id]
-            if (
-                message.success
-                and max(seen.acknowledged_index, node.journal.base_index) < index <= node.journal.durable_index
-            ):
-                seen.acknowledged_index, command = index, node.journal.command_at(index)
-                is_early = len(command) > UNIQUE_BYTES and node.disk.is_unsynced(command)
-                require(not is_early, f"{node.node_id} acknowledges entry {index} before its disk has synced it")
+        elif type(message) is AppendReply and message.success:
+            self._check_acknowledgement(node, self._cluster.nodes[peer], message)
+        elif type(message) is VoteReply and message.granted and self.is_unscripted:
+            lost = self._lost_up_to[node.node_id]
+            require(node.journal.last_index >= lost, f"{node.node_id} votes, though it has lost entry {lost}")
         elif isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:
                 last = message.previous_index + len(message.entries)
                 require(last <= message.commit_index, f"{node.node_id} sends {peer}, which has no vote, entry {last}")
+
+    def _check_acknowledgement(self, node: Machine, leader: Machine, reply: AppendReply) -> None:
+        index, journal = reply.match_index, node.journal
+        if not journal.base_index < index <= journal.durable_index:
+            return
+        if len(command := journal.command_at(index)) > UNIQUE_BYTES and node.disk.is_unsynced(command):
+            raise InvariantError(f"{node.node_id} acknowledges entry {index} before its disk has synced it")
+        if self.is_unscripted and leader.leads and leader.raft.term == reply.term == journal.term:
+            is_same = index <= leader.journal.base_index or leader.journal.term_at(index) == journal.term_at(index)
+            require(is_same, f"{node.node_id} acknowledges an entry {index} that its leader does not have")
 
     def _committed(self, node: Machine, commit_index: int) -> None:
         """A leader says, or acts on it, that its log is committed up to there."""
@@ -240,7 +258,7 @@ class Invariants:
 
     def node_sleeps(self, node: Machine) -> None:
         """It has no step to come, except by a timer or a message."""
-        if self.needs_wake_ups and not node.is_stopping and not node.service.loop.writer.is_busy:
+        if self.is_unscripted and not node.is_stopping and not node.service.loop.writer.is_busy:
             raft = node.raft
             can_commit = raft.leads and raft.awaits_tick and len(raft.voters) > 1 and not raft.is_transferring
             if can_commit or raft.is_behind or node.journal.durable_index < node.journal.last_index:
