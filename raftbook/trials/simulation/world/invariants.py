@@ -85,7 +85,6 @@ class Invariants:
     def __init__(self, cluster: Surroundings[Machine]) -> None:
         self._cluster = cluster
         self._seen: dict[str, _Seen] = {}
-        """By node."""
         self._taken: dict[tuple[str, int], bytes] = {}
         """By (origin, sequence), each command that an intake took."""
         founding, founders = cluster.settings.founding_commands, cluster.settings.founders
