@@ -83,6 +83,8 @@ class Alone:
     def executed(self, executions, watermarks):
         self.executions += executions
 
+    def still_executing(self) -> None: ...
+
     def applied(self, index):
         pass
 
