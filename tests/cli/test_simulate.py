@@ -8,7 +8,7 @@ import pytest
 
 pytestmark = pytest.mark.campaign
 
-BROKEN = ("--seed", "1", "--steps", "40", "--without", "promises wait for the disk")
+BROKEN = ("--seed", "1", "--steps", "150", "--without", "promises wait for the disk")
 
 
 def test_lives_are_added_up(raftbook):
@@ -50,7 +50,7 @@ def test_a_broken_promise_is_told_with_the_command_that_repeats_it(raftbook):
     (violation,) = finished.json["violations"]
     assert violation["seed"] == 1
     assert "only on the disks of" in violation["summary"]
-    assert '`raftbook simulate --seed 1 --steps 40 --without "promises wait for the disk" --story`' in finished.stderr
+    assert '`raftbook simulate --seed 1 --steps 150 --without "promises wait for the disk" --story`' in finished.stderr
     story = raftbook("simulate", *BROKEN, "--story")
     assert story.exit_code == 1
     assert "only on the disks of" in story.stderr
