@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
+from cli.display.errors import tell
 from raftbook.errors import UnreachableError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
@@ -46,13 +47,16 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
         return []  # Something runs there. If it is only slow, it may be a node of a new cluster.
     else:
         if _identity(cluster) != last:
+            if last and (left := [node.url for node in _running() if _identity(node.cluster) == last]):
+                tell(
+                    f"warning: another cluster answers at {default_url} now; for the earlier one, give --url {left[0]}"
+                )
             with contextlib.suppress(OSError):
                 memory.parent.mkdir(parents=True, exist_ok=True)
                 memory.write_text(_identity(cluster), encoding="utf-8")
         return []
 
-    with ThreadPoolExecutor() as pool:
-        running = [node for node in pool.map(_node_at, NEIGHBORS) if node is not None]
+    running = _running()
     if same := [node for node in running if _identity(node.cluster) == last]:
         return same
     claiming = [node for node in running if default_url in node.members]
@@ -66,6 +70,11 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
             {default_url: "refused"},
         )
     return []
+
+
+def _running() -> list[Survivor]:
+    with ThreadPoolExecutor() as pool:
+        return [node for node in pool.map(_node_at, NEIGHBORS) if node is not None]
 
 
 def _identity(cluster: dict[str, str]) -> str:

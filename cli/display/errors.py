@@ -101,3 +101,8 @@ def start_command(config: str | Path, node_id: str, data_dir: Path | None = None
     """The command that starts this node, for messages."""
     folder = f" --data-dir {shlex.quote(str(data_dir))}" if data_dir else ""
     return f"raftbook node start --config {shlex.quote(str(config))} --id {node_id}{folder}"
+
+
+def tell_gap(complete_from: int | None) -> None:
+    if complete_from:
+        tell(f"this node does not know everything from before log index {complete_from}; another node may know more")

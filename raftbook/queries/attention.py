@@ -132,6 +132,7 @@ class Condition(NamedTuple):
     history_gaps: Sequence[tuple[int, int]] | None
     history_filling: str | None = None
     failing_jobs: Sequence[str] | None = None
+    log_time_ahead_s: float | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
@@ -148,6 +149,12 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             f"{node.reserve_bytes >> 20:,} MiB; free some space"
         )
         yield need("disk_filling", detail, name)
+    if name == cluster["leader"] and (node.log_time_ahead_s or 0) >= _WRONG_CLOCK_S:
+        detail = (
+            f"log time is {node.log_time_ahead_s:,.0f} s ahead of the clocks, so schedules and expiries wait until the "
+            "clocks reach it; check that NTP runs on all nodes"
+        )
+        yield need("wrong_clock", detail, name)
     yield from process_needs(name, node.certificate_expires_at, node.ca_expires_at, node.failing_jobs or (), now_ns)
     if node.history_fault:
         yield _failing_history(name, node.history_fault)

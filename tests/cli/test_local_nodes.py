@@ -29,7 +29,7 @@ def buy(*arguments):
     return reports[0]["origin"].partition(".")[0]
 
 
-def test_an_order_goes_to_a_survivor_but_never_to_another_cluster(tmp_path, monkeypatch):
+def test_an_order_goes_to_a_survivor_but_never_to_another_cluster(tmp_path, monkeypatch, capsys):
     monkeypatch.delenv("RAFTBOOK_URL", raising=False)
     with SystemCluster(tmp_path / "three") as three:
         default, memory = three.url("n1"), access.state_folder() / "local-cluster"
@@ -43,6 +43,7 @@ def test_an_order_goes_to_a_survivor_but_never_to_another_cluster(tmp_path, monk
         with pytest.raises(UnreachableError):
             buy("--url", default)
 
+        remembered = memory.read_text()
         memory.unlink()
         assert buy() in ("n2", "n3"), "they name the default URL as a member"
         with pytest.raises(UnreachableError, match="may belong to another cluster"):
@@ -51,6 +52,9 @@ def test_an_order_goes_to_a_survivor_but_never_to_another_cluster(tmp_path, monk
         ports = [*free_ports(1), three.config.node("n1").api.port]
         with SystemCluster(tmp_path / "one", node_count=1, ports=ports) as namesake:
             asyncio.run(namesake.start_and_elect())
+            memory.write_text(remembered)
+            assert local_nodes.survivors(default, memory) == []
+            assert "another cluster answers" in capsys.readouterr().err
             assert buy() == "n1"
         with pytest.raises(UnreachableError, match="may belong to another cluster"):
             buy()

@@ -103,8 +103,7 @@ async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machin
         cluster.kill("n1", "n2")
         cluster.wipe("n1")
         cluster.wipe("n2")
-        cluster.pause("n3")  # For longer than a handshake may take.
-        asyncio.get_running_loop().call_later(3.5, cluster.resume, "n3")
+        cluster.pause("n3")  # A node that hangs is not gone.
         refused = await run(cluster, *restore, node_id="n1")
         assert (refused.returncode, cluster.data_folder("n1").exists()) == (1, False)
         assert f"n3 at {cluster.config.node('n3').peer_address}" in refused.stderr

@@ -14,7 +14,7 @@ import typer
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.diagnosis import of_account, warn_of_account
-from cli.display.errors import WrongUsageError, tell
+from cli.display.errors import WrongUsageError, tell, tell_gap
 from cli.display.output import print_result
 from cli.display.render import FILLS, SETTLEMENTS
 from cli.display.spreadsheet import (
@@ -89,7 +89,7 @@ def fills(
             ),
         ),
     )
-    _tell_gap(found.complete_from)
+    tell_gap(found.complete_from)
     _tell_empty_period(from_time, to_time)
     print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
 
@@ -121,7 +121,7 @@ def settlements(
             ),
         ),
     )
-    _tell_gap(found.complete_from)
+    tell_gap(found.complete_from)
     _tell_empty_period(from_time, to_time)
     table = partial(FittingTable, "settlements", SETTLEMENTS)
     print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))
@@ -187,7 +187,7 @@ def export(
             return rows, complete_from
 
         rows, complete_from = talk(access, write_all)
-    _tell_gap(complete_from)
+    tell_gap(complete_from)
     _tell_empty_period(from_time, to_time)
     if without_balance:
         tell(
@@ -284,8 +284,3 @@ def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
 def _tell_empty_period(from_time: int | None, to_time: int | None) -> None:
     if from_time is not None and to_time is not None and from_time >= to_time:
         tell("warning: the period is empty, since --to is not later than --from; for one day, give the next as --to")
-
-
-def _tell_gap(complete_from: int | None) -> None:
-    if complete_from:
-        tell(f"this node does not know everything from before log index {complete_from}; another node may know more")

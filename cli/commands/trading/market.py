@@ -9,7 +9,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, talk
-from cli.display.errors import WrongUsageError
+from cli.display.errors import WrongUsageError, tell_gap
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import INSTRUMENTS, TRADES, ladder
 from cli.display.spreadsheet import INSTRUMENT_COLUMNS, TRADE_COLUMNS, print_book, print_rows
@@ -63,6 +63,7 @@ def trades(
     found = talk(
         access, lambda client: client.trades(symbol, from_trade_id=from_trade_id, limit=limit, **read._asdict())
     )
+    tell_gap(found.complete_from)
     table = partial(FittingTable, f"trades of {symbol}", TRADES)
     print_result(found, output, table, partial(print_rows, TRADE_COLUMNS))
 

@@ -100,7 +100,7 @@ class NodeService:
         new_submissions: Callable[..., Submissions] = Submissions,
         wrap_replica: Callable[[StateReplica], StateReplica] = lambda replica: replica,
     ) -> None:
-        """`new_transport` may read `config` and `node_id`, and bind callbacks. `settings` replace those of `config`."""
+        """`new_transport` may read `config`, `node_id` and `jobs`, and bind callbacks. `settings` override `config`."""
         settings = settings or member_settings(config)
         self.config = config
         self.node_id = node_id

@@ -94,7 +94,7 @@ class Node:
             shutil.copytree(config.node_folder(node_id, beginning), path)
         folder = StorageFolder.open(path, config.cluster.name, node_id, config.cluster.durability.value)
         self._opened.callback(folder.close)
-        listener = ListenAddress.for_peers(node_id, node.peer).bind()
+        listener = self._opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
         self._service = service = SandboxService(config, node_id, folder, listener, values, seed)
         self._opened.push_async_callback(service.transport.stop)
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)

@@ -150,6 +150,7 @@ def transport_of(
         on_message=service.on_message,
         tls=TlsContexts(tls.accepting_peers, tls.dialling_peers) if tls is not None else None,
         listener=listener,
+        jobs=service.jobs,
         feature_level=lambda: service.cluster.feature_level,
         settings=shared_settings(config),
     )

@@ -34,7 +34,7 @@ _ANSWER_S: Final = 10.0
 
 
 class Greeting(NamedTuple):
-    """What a node has answered. `hello` is None if it has refused to say more."""
+    """What a node has answered. `hello` is None if it has refused to say more, or has stalled."""
 
     hello: Hello | None
     notice: ClusterNotice = ClusterNotice()
@@ -46,9 +46,11 @@ def inquire(asker: Identity, peer: str, address: Address, tls: ssl.SSLContext | 
         for version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
             with socket.create_connection(address, _LIMITS.handshake_timeout_s) as plain:
                 plain.settimeout(_ANSWER_S)
-                connection = plain if tls is None else tls.wrap_socket(plain, server_hostname=peer)
-                with connection:
-                    greeting = _greet(connection, Hello(version, *asker, start=0, fresh=False, epoch=1))
+                try:
+                    with plain if tls is None else tls.wrap_socket(plain, server_hostname=peer) as connection:
+                        greeting = _greet(connection, Hello(version, *asker, start=0, fresh=False, epoch=1))
+                except TimeoutError:
+                    return Greeting(None)
             if greeting.hello is not None:
                 break
     except (OSError, ProtocolError):

@@ -34,6 +34,7 @@ from typing import Final, NamedTuple, TypeVar, cast
 from structlog import get_logger
 
 from raftbook.basics.dialling import DialError, Dialler, closed_on_error
+from raftbook.basics.jobs import Jobs
 from raftbook.basics.listening import Acceptor, ListenAddress, connect_protocol
 from raftbook.cluster.replication.network.binding import why_apart
 from raftbook.cluster.replication.network.messages import (
@@ -111,6 +112,7 @@ class TcpPeerTransport:
         limits: TransportLimits | None = None,
         tls: TlsContexts | None = None,
         listener: socket.socket | None = None,
+        jobs: Jobs | None = None,
         feature_level: Callable[[], int] = lambda: 1,
         notice: Callable[[], ClusterNotice] = ClusterNotice,
         settings: Mapping[str, str] | None = None,
@@ -121,6 +123,7 @@ class TcpPeerTransport:
         self._start_number = start
         self._listen_address = listen_address
         self._listener = listener
+        self._jobs = jobs
         self._peers: dict[str, tuple[Address, ...]] = {peer: (address,) for peer, address in peers.items()}
         self._is_configured = True
         """The peers are those of the configuration, so nobody else is let in."""
@@ -166,7 +169,7 @@ class TcpPeerTransport:
         address = ListenAddress.for_peers(self._node_id, self._listen_address)
         listener = self._listener or address.bind()
         try:
-            self._acceptor = Acceptor(listener, self._take)
+            self._acceptor = Acceptor(listener, self._take, self._jobs)
             self._acceptor.start(_LISTEN_BACKLOG)
         except OSError as error:
             listener.close()

@@ -155,6 +155,7 @@ class HistoryProcess:
             while True:
                 end_if_orphaned(node_process_id)
                 if self._trouble:
+                    self._path.parent.stat()  # If the folder is gone, the next process makes and locks a new one.
                     time.sleep(_WAIT_S)  # The node keeps what it says meanwhile.
                 elif selector.select(0.0 if is_busy else _WAIT_S) and not self.receive(
                     connection.recv(_RECEIVED_BYTES)

@@ -62,6 +62,13 @@ async def test_a_schedule_whose_zone_has_other_rules_is_listed_until_it_is_enter
     assert await needs(http) == []
 
 
+async def test_log_time_that_wrong_clocks_have_taken_along_is_listed_once(service, http):
+    service.pass_time(3_600 * 10**9)
+    await http.post("/v1/commands", json=[{"op": "tick"}])
+    service.pass_time(-3_600 * 10**9)
+    assert await needs(http) == [("wrong_clock", "n1")]
+
+
 async def test_what_only_another_node_knows_is_listed(service, http):
     second, third = service.cluster_nodes["n2"], service.cluster_nodes["n3"]
     second.fill_disk(free_bytes=600 << 20)

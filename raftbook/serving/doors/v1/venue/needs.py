@@ -124,6 +124,7 @@ class NeedHandlers(Handlers):
             history_gaps=gaps,
             history_filling=filling,
             failing_jobs=service.jobs.failing(),
+            log_time_ahead_s=status.log_time_ahead_s,
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:
