@@ -75,6 +75,12 @@ class Record(NamedTuple):
         return Record(self.first_block, self.tree.extended(hashes), time, unchecked)
 
 
+def _with_checked_tree(decoded: Record) -> Record:
+    """Raises ValueError. Compiled, Tree does not declare that its edge has bytes, so JSON gives their base64."""
+    edge = msgspec.convert(decoded.tree.edge, list[bytes])
+    return decoded._replace(tree=tree_of(decoded.tree.size, b"".join(edge)))
+
+
 def _checksum(checkpoint: Checkpoint) -> bytes:
     return b"%08x" % zlib.crc32(checkpoint.note.format().encode())
 
@@ -236,7 +242,7 @@ class InstanceFolder:
         bookmarks = msgspec.json.decode(text, type=list[_Bookmark])
         if any(one.record.first_block != first_block for one in bookmarks):
             raise ValueError("the bookmarks are of another record")
-        return bookmarks
+        return [one._replace(record=_with_checked_tree(one.record)) for one in bookmarks]
 
     def _read_to(self, checkpoint: Checkpoint, bookmarks: list[_Bookmark]) -> tuple[_Line, list[_Bookmark]]:
         """Reads from the last bookmark on. Returns the line of the checkpoint, and the bookmarks up to it."""

@@ -1,0 +1,55 @@
+"""A request that is canceled at any moment leaves no connection behind. An instance cancels some every day."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+from itertools import count
+
+import httpx
+import pytest
+
+from raftbook.basics.dialling import Dialler
+from raftbook.client.transport.dialled_http import DialledTransport
+from raftbook.security.tls import NodeTls, client_context
+from tests.support.certificates import files_of, make_certificates
+from tests.support.waiting import until
+
+
+class WatchedDialler(Dialler):
+    made = None
+
+    async def connect(self, *place):
+        self.made = await super().connect(*place)
+        return self.made
+
+
+class Silent(asyncio.Protocol):
+    has_request = False
+
+    def data_received(self, _data):
+        self.has_request = True
+
+
+@pytest.mark.real_loop
+async def test_its_socket_is_closed_and_leaves_the_pool(tmp_path):
+    files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
+    tls, silent, dialler = NodeTls.load(files, "n1", hosts=[], now=datetime.now(UTC)), Silent(), WatchedDialler()
+    transport = DialledTransport(dialler, client_context(files[0], None, None))
+    server = await asyncio.get_running_loop().create_server(lambda: silent, "127.0.0.1", 0, ssl=tls.for_clients)
+    async with server, httpx.AsyncClient(transport=transport) as client:
+        for turns in count():
+            request = asyncio.create_task(client.get(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            request.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await request
+            assert transport._pool.connections == [], turns
+            await until(
+                lambda: dialler.made is None or dialler.made.fileno() == -1,
+                f"a close after {turns} turns",
+                deadline_s=5,
+            )
+            if silent.has_request:
+                break
