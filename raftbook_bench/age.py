@@ -70,6 +70,7 @@ async def _measure(folder: Path, days: int) -> dict[str, float]:
                 before_s = _used_s(node.process_id)
                 await _read(client, *[path] * _REPEATS)
                 figures[f"{name}_ms"] = milliseconds((_used_s(node.process_id) - before_s) / _REPEATS)
+            await cluster.terminate("n1", timeout_s=_TIMEOUT_S)
             return {**figures, "longest_pause_ms": milliseconds(pause_s)}
 
 
