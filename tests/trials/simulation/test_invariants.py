@@ -58,6 +58,14 @@ def test_a_vote_that_is_found_again_is_not():
         cluster.settle()
 
 
+def test_a_step_that_does_not_flush_the_transport_is_seen(monkeypatch):
+    with SimulatedCluster(seed=3) as cluster:
+        leader = cluster.settle()
+        monkeypatch.setattr(type(leader.service.transport), "flush", lambda _: None)
+        with pytest.raises(InvariantError, match="has not flushed its transport"):
+            cluster.run_for(1.0)
+
+
 def test_log_time_is_still_checked_when_a_node_has_taken_a_snapshot():
     """Its log has a new beginning then, without a list of voters."""
     with SimulatedCluster(seed=3, settings=ClusterSettings(snapshot_entries=3, retain_entries=0)) as cluster:

@@ -8,6 +8,7 @@ An order that is reported as accepted is final, wherever and how often it is ent
   No node acknowledges an entry before its disk has synced it, or one that its leader does not have.
   A node that has lost its disk does not vote until it has its committed entries again.
 - **No missed wake-up**: a node that could commit, apply or write something has a step to come.
+  Each step flushes the transport. A leader does so before its loop waits for the disk.
 - **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
 - **Exactly once**: a submission is executed at one index, with the bytes that a node took.
 - **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.

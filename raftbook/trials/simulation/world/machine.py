@@ -71,7 +71,7 @@ class Machine(ABC):
 
     def _forget_process(self) -> None:
         """Resets everything that belongs to one process."""
-        self.is_paused = self.is_stopping = False
+        self.is_paused = self.is_stopping = self.owes_flush = False
         self.has_open_doors = True
         self.is_blocked = False
         """Its loop writes a batch, and does nothing else until that is on the disk."""

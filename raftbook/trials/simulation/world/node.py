@@ -36,6 +36,7 @@ from raftbook.trials.simulation.world.process import (
     WatchedService,
     check_level,
 )
+from raftbook.trials.simulation.world.replay import InvariantError
 from raftbook.trials.simulation.world.settings import add_node
 from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import decode_command, encode_command
@@ -257,6 +258,8 @@ class SimulatedNode(Machine):
             action()
             if self.is_running:
                 self._check()
+                if outer is None and self.owes_flush and (self.raft.leads or not self.is_blocked):
+                    raise InvariantError(f"{self.node_id} has not flushed its transport, so its messages wait")
         except ProcessEnded:
             pass
         except (RaftbookError, PowerLossError) as error:

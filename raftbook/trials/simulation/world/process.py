@@ -66,10 +66,15 @@ class SimulatedTransport:
     def send_many(self, peers: Sequence[str], message: Message) -> tuple[str, ...]:
         return tuple(peer for peer in peers if self.send(peer, message))
 
-    # Messages leave at once, and the network connects all machines that run.
+    def expect_flush(self) -> None:
+        """Messages leave at once here. The real transport holds them back until `flush`, so that must follow."""
+        self._node.owes_flush = True
 
-    def flush(self) -> None: ...
-    def expect_flush(self) -> None: ...
+    def flush(self) -> None:
+        self._node.owes_flush = False
+
+    # The network connects all machines that run.
+
     def set_peers(self, peers: object) -> None: ...
     async def start(self) -> None: ...
     async def stop(self) -> None: ...
