@@ -10,7 +10,7 @@ FIGURES := measure
 FIX_FAILOVER :=
 FUZZ_API := --max-examples 200
 INTERPRETED := not long
-MINUTES := 30
+MINUTES ?= 30
 MUTANTS :=
 SIMULATE := --seeds 200
 

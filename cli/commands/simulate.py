@@ -54,7 +54,7 @@ def simulate(
     nodes: int | None = options.number("--nodes", "How many nodes. Default: 1, 3 or 5, depending on the seed."),
     steps: int | None = options.number("--steps", "How many steps a life has. Default: 150."),
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
-    story: bool = options.flag("--story", "Print everything that happens in one life, line by line."),
+    story: bool = options.flag("--story", "Print everything that happens in one life, as lines of text."),
     accidents: bool = options.flag("--accidents", "Let an operator make mistakes, such as starting old copies."),
     remedies: bool = options.flag("--remedies", "Switch each remedy off and find the seed that shows its fault."),
     without: str | None = options.text(
@@ -78,9 +78,10 @@ def simulate(
         raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
     if story and (seed is None or seeds not in (None, 1)):
         raise WrongUsageError("--story tells one life; name it with --seed")
+    for name in ("seed", "seeds", "nodes", "steps", "accidents", "without"):
+        if remedies and context.params[name]:
+            raise WrongUsageError(f"--remedies chooses the lives for each remedy; leave out --{name}")
     steps = steps if steps is not None else DEFAULT_STEPS
-    if accidents and remedies:
-        raise WrongUsageError("--remedies draws accidents for the remedies that need them; leave out --accidents")
     if write is not None and not remedies:
         raise WrongUsageError("--write goes with --remedies")
     if (remedies or without is not None) and is_compiled():
@@ -89,6 +90,7 @@ def simulate(
     if remedies:
         raise typer.Exit(_find_faults(jobs, write, output))
     remedy = None if without is None else _remedy_named(without)
+    accidents = accidents or (remedy is not None and remedy.life is _life(accidents=True))
     with nullcontext() if remedy is None else switched_off(remedy):
         if story:
             assert seed is not None

@@ -36,8 +36,9 @@ def test_a_table_for_people(raftbook):
     assert "Never seen reasons: " in finished.stdout
 
 
-def test_a_story_tells_what_happens(raftbook):
-    finished = raftbook("simulate", "--seed", "4", "--steps", "10", "--nodes", "3", "--story")
+def test_a_story_tells_what_happens_and_repeats_exactly(raftbook):
+    finished, again = (raftbook("simulate", "--seed", "4", "--steps", "10", "--nodes", "3", "--story") for _ in "12")
+    assert finished.stdout == again.stdout
     assert finished.exit_code == 0
     assert "n1 connected to n2" in finished.stdout
     assert "AppendEntries" in finished.stdout
@@ -56,12 +57,18 @@ def test_a_broken_promise_is_told_with_the_command_that_repeats_it(raftbook):
     assert "only on the disks of" in story.stderr
 
 
+def test_a_remedy_against_accidents_is_tried_with_accidents(raftbook):
+    finished = raftbook("simulate", "--seed", "1", "--without", "a founder listens first")
+    assert "founds a cluster, though it could reach" in finished.stderr
+
+
 def test_wrong_usage_says_what_to_write(raftbook, tmp_path):
     for arguments, advice in (
         (("--story",), "name it with --seed"),
         (("--nodes", "99"), "1 to 9"),
         (("--seeds", "0"), "1 or more"),
         (("--without", "luck"), "promises wait for the disk"),
+        (("--remedies", "--seed", "5"), "leave out --seed"),
         (("--write", "FILE"), "--remedies"),
         (("--remedies", "--write", str(tmp_path / "none")), "a file with a table"),
         (("--remedies", "--write", str(Path(__file__))), "<!-- remedies -->"),

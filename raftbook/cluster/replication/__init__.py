@@ -8,6 +8,8 @@
     snapshot_transfer    a snapshot on its way to a follower that is too far behind for the log
     outbox               messages that wait until what they promise is on disk
     electorate           who votes, who else gets the log, and which of them are connected
+    membership           the lists of voters in the log, and a leader's next change of them
+    commit_notices       when a leader tells the other voters that entries are committed
     sync_watch           notices a disk that hangs
     applier              gives committed entries to the state
     voter_side           a member as a voter and a candidate

@@ -58,7 +58,7 @@ def live_or_tell(seed: int, steps: int, focus: Focus, life: Life = live) -> Outc
         return life(seed, steps=steps, focus=focus)
     except Exception as error:  # noqa: BLE001 (whatever it is, it is what a campaign looks for)
         first_line = str(error).partition("\n")[0]
-        place = traceback.extract_tb(error.__traceback__)[-1]
+        place = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.name != "require"][-1]
         where = f"{Path(place.filename).name}:{place.lineno} {place.name}"
         return Violation(seed, f"{type(error).__name__}: {first_line} ({where})", str(error))
     finally:

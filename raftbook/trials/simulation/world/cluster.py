@@ -72,8 +72,9 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         structlog.configure(**self._logs_before)
 
     def _log(self, _logger: object, _level: str, line: EventDict) -> NoReturn:
-        """The log lines of the nodes go into the story. They are not part of the trace: some have real durations."""
+        """The log lines of the nodes go into the story. Real processor time is left out, so a story repeats."""
         if self.story is not None and self.entered is not None:
+            line.pop("fork_cpu_ms", None)
             self.story.append(f"{self.scheduler.now:.4f} {self.entered.machine} logs {line.pop('event')!r} {line}")
         raise structlog.DropEvent
 
