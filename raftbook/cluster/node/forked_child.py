@@ -66,17 +66,17 @@ class Child(Protocol):
     def describe(self, code: int) -> str: ...
 
 
-Encode = Callable[[], Callable[[], None]]
+Encode = Callable[[], Callable[[], object]]
 """Reads the state as it was at the fork, and returns the function that writes the result."""
-Fork = Callable[[Encode], Child]
+Fork = Callable[[Iterable[Encode]], Child]
 
 
 class ForkedWriter(Outcome):
-    """A real Child. Raises as `fork_child` does."""
+    """A real Child. It has only one of the `files` in memory at a time. Raises as `fork_child` does."""
 
-    def __init__(self, encode: Encode) -> None:
+    def __init__(self, files: Iterable[Encode]) -> None:
         super().__init__()
-        self.process_id = fork_child(lambda: self.record(lambda: encode()()))  # noqa: PLW0108 (`record` runs both)
+        self.process_id = fork_child(lambda: self.record(lambda: [encode()() for encode in files]))
 
     def poll(self) -> int | None:
         ended, status = os.waitpid(self.process_id, os.WNOHANG)

@@ -135,11 +135,11 @@ class LogWriter:
     on_synced: Callable[[], None]
     on_measured: Callable[[StorageFigures], None]
     on_failure: Callable[[BaseException], None]
-    on_written: Callable[[Batch, float], None] = lambda _batch, _took_s: None
-    on_worked: Callable[[float], None] = lambda _took_s: None
-    worker: Worker = field(default_factory=WorkerThread)
+    on_written: Callable[[Batch, float], None]
+    on_worked: Callable[[float], None]
+    worker: Worker
     is_busy: bool = False
-    """The thread has work, or the loop writes."""
+    """The thread has work, or the loop writes. It stays set after a failure, since no write may follow that."""
     _has_started: bool = False
     _calls: list[Callable[[], None]] = field(default_factory=list)
     _idle: asyncio.Future[None] | None = None

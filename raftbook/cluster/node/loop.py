@@ -153,18 +153,15 @@ class NodeLoop:
         return batch is not None
 
     def _written_by_loop(self, batch: Batch, took_s: float) -> None:
-        try:
-            self._member.lone_writes.written_by_loop(batch, took_s)
-            self._after_batch(took_s)
-            if self._member.raft.leads:
-                if self._member.raft.awaits_tick:
-                    self.schedule_step()
-                self._end_step()
-            else:
-                self._transport.flush()
-                self._step_member()
-        except Exception as error:  # noqa: BLE001 (whatever it is, it halts the node)
-            self.fail(error)
+        self._member.lone_writes.written_by_loop(batch, took_s)
+        self._after_batch(took_s)
+        if self._member.raft.leads:
+            if self._member.raft.awaits_tick:
+                self.schedule_step()
+            self._end_step()
+        else:
+            self._transport.flush()
+            self._step_member()
 
     # The disk.
 

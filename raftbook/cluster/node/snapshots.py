@@ -21,13 +21,7 @@ from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.member import Member
-from raftbook.cluster.node.forked_child import (
-    CHILD_DIVERGED,
-    CHILD_DONE,
-    Child,
-    Fork,
-    ForkedWriter,
-)
+from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, Child, Encode, Fork
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
 from raftbook.cluster.node.replaced_states import ReplacedStates
@@ -67,9 +61,9 @@ class SnapshotWriter:
     """
 
     store: SnapshotStore
+    clock: Callable[[], float]
+    fork: Fork
     time_limit_s: float = TIME_LIMIT_S
-    clock: Callable[[], float] = time.monotonic
-    fork: Fork = ForkedWriter
     fork_cpu_s: float = 0.0
     """Processor time that the last fork took on the loop. It grows with the memory that is shared."""
     took_s: float = 0.0
@@ -87,15 +81,12 @@ class SnapshotWriter:
     ) -> None:
         """Fork a child that writes `encode()` as the snapshot at `index`. Raises StorageError as `fork_child` does."""
         assert not self.is_busy
-
-        def write(body: bytes, recent: bytes | None) -> None:
-            self.store.write(index, term, body)
-            if recent is not None:
-                self.store.write_recent(index, term, recent)
-
+        files: list[Encode] = [lambda: partial(self.store.write, index, term, encode())]
+        if encode_recent is not None:
+            files.append(lambda: partial(self.store.write_recent, index, term, encode_recent()))
         started_at, cpu_began_at = self.clock(), time.thread_time()
         try:
-            process = self.fork(lambda: partial(write, encode(), encode_recent() if encode_recent else None))
+            process = self.fork(files)
         except StorageError as error:
             raise StorageError(f"the snapshot of entry {index} could not be started: {error}") from error
         self.fork_cpu_s = time.thread_time() - cpu_began_at

@@ -23,7 +23,7 @@ import msgspec
 from raftbook.records.history import sections
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.sums import COLLECTED, Sums
-from raftbook.records.history.money.terms import TermGroups, TermsCache, grouped
+from raftbook.records.history.money.terms import TermGroups, TermsCache, decode_terms, grouped
 from raftbook.records.history.postings import ANYBODY, TRANSFERS, YOUNG, name_key
 from raftbook.records.history.sections import SUMS, Section, Wanted
 from raftbook.vocabulary.codes import BUY, SELL, TRANSFERRED
@@ -38,8 +38,6 @@ _UNFOLDED: Final = f"""{sections.SECTIONS} WHERE NOT EXISTS (
     AND CAST(row AS TEXT) = '{{"blocks":[' || (last - first + 1) || ']}}'
 )"""  # noqa: S608
 
-_decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
-
 
 def is_folded(connection: Connection, section: Section) -> bool:
     return connection.execute(f"{_UNFOLDED} AND id = ?", (section.id,)).fetchone() is None
@@ -49,7 +47,7 @@ def terms_in(connection: Connection, section: Section, terms: TermsCache) -> Ter
     """The terms of all trades with money in a section of level 0. They are in the cache afterwards."""
     if not is_folded(connection, section):
         return grouped(terms.of(sections.sums_in(connection, section, (COLLECTED,)).symbols(COLLECTED)))
-    groups: TermGroups = _decode_terms(sections.row_in(connection, section, _TERMS))
+    groups: TermGroups = decode_terms(sections.row_in(connection, section, _TERMS))
     terms.learn(groups)
     return groups
 

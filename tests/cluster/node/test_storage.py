@@ -6,11 +6,14 @@ import asyncio
 import os
 import threading
 import time
+import weakref
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.cluster.node.log_writer import LogWriter
+from raftbook.cluster.node.forked_child import ForkedWriter
+from raftbook.cluster.node.log_writer import LogWriter, WorkerThread
 from raftbook.cluster.node.snapshots import SnapshotWriter, prepare
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
@@ -26,6 +29,7 @@ if TYPE_CHECKING:
     from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo
 
 IDENTITY = Identity("c", "n1")
+snapshot_writer = partial(SnapshotWriter, clock=time.monotonic, fork=ForkedWriter)
 
 
 class SlowDisk(SimulatedDisk):
@@ -61,6 +65,9 @@ def make_writer(wal: WriteAheadLog, **callbacks: object) -> LogWriter:
         "on_synced": lambda: None,
         "on_measured": lambda _figures: None,
         "on_failure": pytest.fail,
+        "on_written": lambda _batch, _took_s: None,
+        "on_worked": lambda _took_s: None,
+        "worker": WorkerThread(),
     }
     return LogWriter(wal, **{**defaults, **callbacks})
 
@@ -143,6 +150,18 @@ class TestLogWriter:
         assert set(watch.threads) == {"log-writer"}
         assert not wal.lacks_mark
 
+    async def test_no_work_follows_a_failed_write_of_the_loop(self):
+        disk = SimulatedDisk()
+        wal, _ = WriteAheadLog.open(disk, IDENTITY)
+        writer = make_writer(wal)
+        writer.worker.put = lambda _work: pytest.fail("the thread got work")
+        wal.append(1, 1, b"entry")
+        disk.error_after["sync"] = 0
+        with pytest.raises(StorageError):
+            writer.write_here(wal.take_batch(), pytest.fail)
+        writer.mark()
+        assert wal.durable_index == 0
+
     async def test_the_disk_is_measured_on_demand_and_where_a_batch_makes_it_due_in_the_writers_thread(self):
         disk = SlowDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
@@ -203,7 +222,7 @@ def wait_for_snapshot(writer: SnapshotWriter) -> SnapshotInfo:
 class TestSnapshotWriter:
     def test_a_child_writes_the_state_as_it_was_at_the_fork(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         state = bytearray(b"at the fork")
         writer.start(7, 2, lambda: bytes(state))
         assert writer.is_busy
@@ -213,10 +232,18 @@ class TestSnapshotWriter:
         assert store.load(info) == b"at the fork"
         assert not writer.is_busy
 
+    def test_the_body_is_freed_before_the_recent_results_are_encoded(self, tmp_path: Path):
+        store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
+        writer, bodies = snapshot_writer(store), [memoryview(b"state")]
+        body = weakref.ref(bodies[0])
+        writer.start(7, 2, bodies.pop, lambda: b"freed" if body() is None else b"held")
+        wait_for_snapshot(writer)
+        assert store.load_recent() == b"freed"
+
     def test_what_is_written_is_not_the_newest_before_that_is_allowed(self, tmp_path: Path):
         disk = FileDisk(tmp_path)
         store = SnapshotStore(disk, IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         writer.start(7, 2, lambda: b"state")
         deadline = time.monotonic() + 10
         while not any(name.endswith(".written.tmp") for name in disk.names()):
@@ -233,7 +260,7 @@ class TestSnapshotWriter:
 
     def test_recent_results_are_those_of_the_newest_snapshot_and_go_with_their_own(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         writer.start(7, 2, lambda: b"state", lambda: b"results")
         wait_for_snapshot(writer)
         assert store.load_recent() == b"results"
@@ -244,7 +271,7 @@ class TestSnapshotWriter:
 
     def test_a_child_that_fails_says_why_and_is_an_error(self, tmp_path: Path, capfd: pytest.CaptureFixture[str]):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
 
         def fail() -> bytes:
             raise ValueError("no such state")
@@ -263,7 +290,7 @@ class TestSnapshotWriter:
             raise StateDivergedError("order 1 has more left than it ever had")
 
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         writer.start(7, 2, look)
         with pytest.raises(StateDivergedError, match="raftbook node rebuild"):
             wait_for_snapshot(writer)
@@ -275,7 +302,7 @@ class TestSnapshotWriter:
             raise StorageError("no space left on device")
 
         disk = FileDisk(tmp_path)
-        writer = SnapshotWriter(SnapshotStore(disk, IDENTITY))
+        writer = snapshot_writer(SnapshotStore(disk, IDENTITY))
         monkeypatch.setattr(disk, "sync", fail)
         writer.start(7, 2, lambda: b"a large state")
         with pytest.raises(StorageError, match="entry 7 failed with exit code 1"):
@@ -286,7 +313,7 @@ class TestSnapshotWriter:
         def refuse() -> int:
             raise BlockingIOError("no more processes")
 
-        writer = SnapshotWriter(SnapshotStore(FileDisk(tmp_path), IDENTITY))
+        writer = snapshot_writer(SnapshotStore(FileDisk(tmp_path), IDENTITY))
         monkeypatch.setattr(os, "fork", refuse)
         with pytest.raises(StorageError, match=r"entry 7 could not be started.*no more processes"):
             writer.start(7, 2, lambda: b"")
@@ -294,7 +321,7 @@ class TestSnapshotWriter:
 
     def test_a_child_keeps_none_of_the_nodes_descriptors(self, tmp_path: Path):
         reading, writing = os.pipe()
-        writer = SnapshotWriter(SnapshotStore(FileDisk(tmp_path), IDENTITY))
+        writer = snapshot_writer(SnapshotStore(FileDisk(tmp_path), IDENTITY))
 
         def encode() -> bytes:
             time.sleep(30)
@@ -315,7 +342,7 @@ class TestSnapshotWriter:
         store.append_incoming(b"state")
         store.place_incoming(sent)
         assert store.accept(sent.index, sent.term) == sent
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         writer.start(7, 2, lambda: b"state")
         assert wait_for_snapshot(writer) == sent
         assert store.load(sent) == b"state"
@@ -323,7 +350,7 @@ class TestSnapshotWriter:
     def test_stopping_ends_the_child_and_leaves_no_snapshot(self, tmp_path: Path):
         disk = FileDisk(tmp_path)
         store = SnapshotStore(disk, IDENTITY)
-        writer = SnapshotWriter(store)
+        writer = snapshot_writer(store)
         writer.start(1, 1, lambda: time.sleep(30) or b"")
         writer.stop()
         assert writer.poll(any_index) is None
@@ -332,7 +359,7 @@ class TestSnapshotWriter:
 
     def test_an_abandoned_snapshot_gives_its_room_back(self, tmp_path: Path, monkeypatch):
         disk = FileDisk(tmp_path)
-        writer = SnapshotWriter(SnapshotStore(disk, IDENTITY))
+        writer = snapshot_writer(SnapshotStore(disk, IDENTITY))
         assert not writer.abandon()
         disk.create(snapshot := "snapshot-0000000000000001-0000000000000001")
         monkeypatch.setattr(FileDisk, "sync", lambda *_: time.sleep(60))
@@ -351,7 +378,7 @@ class TestSnapshotWriter:
     def test_a_child_that_hangs_is_ended_and_the_next_one_may_begin(self, tmp_path: Path):
         now_s = 0.0
         disk = FileDisk(tmp_path)
-        writer = SnapshotWriter(SnapshotStore(disk, IDENTITY), time_limit_s=100, clock=lambda: now_s)
+        writer = snapshot_writer(SnapshotStore(disk, IDENTITY), time_limit_s=100, clock=lambda: now_s)
         writer.start(7, 2, lambda: time.sleep(60) or b"")
         now_s = 100
         for _ in range(50):
@@ -366,7 +393,7 @@ class TestSnapshotWriter:
         assert wait_for_snapshot(writer).index == 8
 
     def test_it_is_known_how_long_the_child_took(self, tmp_path: Path):
-        writer = SnapshotWriter(SnapshotStore(FileDisk(tmp_path), IDENTITY))
+        writer = snapshot_writer(SnapshotStore(FileDisk(tmp_path), IDENTITY))
         began_at = time.monotonic()
         writer.start(7, 2, lambda: time.sleep(0.2) or b"")
         wait_for_snapshot(writer)

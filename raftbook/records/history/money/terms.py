@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
+import msgspec
+
 from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import FeeAsset
 
@@ -42,6 +44,7 @@ class MoneyTerms(NamedTuple):
 
 TermGroups = list[tuple[MoneyTerms, list[str]]]
 """Terms, each with the symbols that have them."""
+decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
 def money_terms(instrument: Instrument, assets: Mapping[str, AssetRecord]) -> MoneyTerms | None:

@@ -208,7 +208,6 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode_from_node: Final = msgspec.msgpack.Decoder(FromNode).decode
 decode_from_history: Final = msgspec.msgpack.Decoder(FromHistory).decode
 decode_symbols: Final = msgspec.msgpack.Decoder(list[str]).decode
-decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
 def frame(message: FromNode | FromHistory | list[str] | TermGroups | Items | str) -> bytes:

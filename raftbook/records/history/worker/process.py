@@ -38,7 +38,7 @@ from raftbook.basics.jobs import Job
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
-from raftbook.records.history.money.terms import TermGroups, TermsCache
+from raftbook.records.history.money.terms import TermGroups, TermsCache, decode_terms
 from raftbook.records.history.questions import Items
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import Steps
@@ -68,7 +68,6 @@ from raftbook.records.history.worker.messages import (
     Told,
     Trouble,
     decode_from_node,
-    decode_terms,
     encode,
     frame,
 )

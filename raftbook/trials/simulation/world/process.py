@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Self
@@ -192,7 +192,8 @@ class SimulatedWorker:
 
     def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
         self._work, self._began_at = work, self._node.clock()
-        self._node.block(self._sync_s(), lambda: then(self.timed(work)))
+        # In production, this runs within the guard of the step.
+        self._node.block(self._sync_s(), partial(self._node.service.loop.run_guarded, lambda: then(self.timed(work))))
 
     def _sync_s(self) -> float:
         return self._node.random.uniform(*self._node.sync_s)
@@ -218,22 +219,23 @@ class SimulatedWorker:
 class SimulatedChild:
     """A forked child. It reads the state at once, and writes a little later."""
 
-    def __init__(self, node: Machine, encode: Encode) -> None:
+    def __init__(self, node: Machine, files: Iterable[Encode]) -> None:
         if node.fork_fault == "refused":
             raise StorageError("cannot start a process")
         self.process_id = os.getpid()
         self._code: int | None = -signal.SIGKILL if node.fork_fault == "killed" else None
         if node.fork_fault is None:
             try:
-                node.later(node.random.uniform(0.01, 0.2), partial(self._write, encode()))
+                node.later(node.random.uniform(0.01, 0.2), partial(self._write, [encode() for encode in files]))
             except StateDivergedError:
                 self._code = CHILD_DIVERGED
 
-    def _write(self, write: Callable[[], None]) -> None:
+    def _write(self, writes: list[Callable[[], object]]) -> None:
         if self._code is None:
             self._code = CHILD_FAILED
             with contextlib.suppress(StorageError):
-                write()
+                for write in writes:
+                    write()
                 self._code = CHILD_DONE
 
     def poll(self) -> int | None:
