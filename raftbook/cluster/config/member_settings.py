@@ -19,11 +19,8 @@ from raftbook.engine import is_compiled
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
-SNAPSHOT_LOG_BYTES: Final = 128 * 1024 * 1024
-"""With half as much, snapshots take 6 % of a busy cluster's time. With more, a restart replays for longer."""
 STOP_SNAPSHOT_LOG_BYTES: Final = 8 * 1024 * 1024
 """A start executes this much of the log in about half a second. For less, a snapshot would only delay the stop."""
-RETAIN_LOG_BYTES: Final = 32 * 1024 * 1024
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
 """A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.
 
@@ -53,10 +50,8 @@ def member_settings(config: Config) -> MemberSettings:
         founding_commands=tuple(map(encode_command, config.founding_commands)),
         founding_limits=tuple(map(encode_command, config.founding_limits)),
         snapshot_entries=limits.snapshot_entries,
-        snapshot_log_bytes=SNAPSHOT_LOG_BYTES + RETAIN_LOG_BYTES,
         stop_snapshot_log_bytes=STOP_SNAPSHOT_LOG_BYTES,
         retain_entries=limits.log_retain_entries,
-        retain_log_bytes=RETAIN_LOG_BYTES,
         storage_margin_bytes=limits.storage_reserve_bytes,
         release=Release(__version__, NEWEST_LEVEL),
         cluster_id=config.cluster.id,

@@ -43,6 +43,7 @@ class MemberSettings(NamedTuple):
     founding_limits: tuple[bytes, ...] = ()
     snapshot_entries: int = 20_000
     snapshot_log_bytes: int = 160 * 1024 * 1024
+    """128 MiB besides what is retained. With 64, snapshots take 6 % of a busy cluster's time. More slows a restart."""
     stop_snapshot_log_bytes: int = 8 * 1024 * 1024
     retain_entries: int = 10_000
     retain_log_bytes: int = 32 * 1024 * 1024

@@ -2,6 +2,7 @@
 
 It has one line, `PRIVATE+KEY+` and then the form of a verifier key, with the private key in place of the public one.
 The id in it is a hash of the node's id and its public key. So damage shows, and so does the file of another node.
+Like all files of a node, only its owner can read it.
 """
 
 from __future__ import annotations
@@ -12,19 +13,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.disk import Disk, replace_file
 from raftbook.errors import StorageError
 from raftbook.notary.notes import KEY_BYTES, Signer
 
 SIGNING_KEY_NAME: Final = "signing.key"
-_NEW_NAME: Final = f"{SIGNING_KEY_NAME}.new"
 _MOST_BYTES: Final = 256
 
 
 def signer_of(disk: Disk, node_id: str, secret_bytes: Callable[[int], bytes] = secrets.token_bytes) -> Signer:
     """Returns the node's signer, and makes its key if the folder has none. Raises StorageError."""
     if SIGNING_KEY_NAME not in disk.names():
-        _write(disk, _line(node_id, secret_bytes(KEY_BYTES)))
+        replace_file(disk, SIGNING_KEY_NAME, _line(node_id, secret_bytes(KEY_BYTES)), may_use_reserve=True)
     return Signer(node_id, _read(disk, node_id))
 
 
@@ -34,7 +34,7 @@ def copy_key(source: Disk, target: Disk, node_id: str) -> None:
         private_key = _read(source, node_id)
     except StorageError:
         return
-    _write(target, _line(node_id, private_key))
+    replace_file(target, SIGNING_KEY_NAME, _line(node_id, private_key), may_use_reserve=True)
 
 
 def _line(node_id: str, private_key: bytes) -> bytes:
@@ -54,14 +54,3 @@ def _read(disk: Disk, node_id: str) -> bytes:
         "If the other voters are no majority, the old list cannot vouch for the new one. Participants must then give "
         "the new list to `raftbook instance start --voters`, and keep the old one for old receipts"
     )
-
-
-def _write(disk: Disk, line: bytes) -> None:
-    """Writes the whole file or none of it. Like all files of a node, only its owner can read it."""
-    if _NEW_NAME in disk.names():
-        disk.remove(_NEW_NAME)
-    disk.create(_NEW_NAME, may_use_reserve=True)
-    disk.append(_NEW_NAME, line, may_use_reserve=True)
-    disk.sync(_NEW_NAME)
-    disk.rename(_NEW_NAME, SIGNING_KEY_NAME)
-    disk.sync_directory()

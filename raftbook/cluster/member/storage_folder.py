@@ -15,7 +15,7 @@ from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import Voters, encode_voters
 from raftbook.cluster.replication.network.binding import decode_binding, encode_binding, successor_of
 from raftbook.cluster.replication.network.messages import Binding
-from raftbook.cluster.replication.storage.disk import Disk, Durability, FileDisk
+from raftbook.cluster.replication.storage.disk import Disk, Durability, FileDisk, discard
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.write_ahead_log import SEGMENT_SIZE_BYTES, Identity, WriteAheadLog
 from raftbook.errors import LogConflictError, SnapshotError, StateDivergedError
@@ -132,9 +132,7 @@ class StorageFolder:
         self._keep(CONFLICT_NAME, f"{message}\n".encode())
 
     def _keep(self, name: str, data: bytes) -> None:
-        if name in self.disk.names():
-            # Of an attempt that was cut short.
-            self.disk.remove(name)
+        discard(self.disk, name)  # Of an attempt that was cut short.
         self.disk.create(name, may_use_reserve=True)
         self.disk.append(name, data, may_use_reserve=True)
         self.disk.sync(name)

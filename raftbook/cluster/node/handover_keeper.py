@@ -28,7 +28,7 @@ from raftbook.cluster.replication.network.messages import (
     KeyNotice,
     PeerTransport,
 )
-from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.disk import Disk, replace_file
 from raftbook.engine.nodes import keys_of_voters, voters_version
 from raftbook.errors import InvalidNoteError, StorageFullError
 from raftbook.notary.handovers import MOST_HANDOVERS, End, Handover, chain_to, handover_text
@@ -40,7 +40,6 @@ from raftbook.vocabulary.records import NodeRecord
 _log = get_logger()
 
 HANDOVERS_NAME: Final = "handovers.json"
-_NEW_NAME: Final = f"{HANDOVERS_NAME}.new"
 MOST_KEPT: Final = 2 * MOST_HANDOVERS
 MOST_KEYS: Final = 4
 """How many keys of each peer a node remembers. A new key arrives before the log replaces the old one."""
@@ -236,11 +235,5 @@ def _read(disk: Disk) -> tuple[list[Handover], list[Verifier]]:
 
 def _write(disk: Disk, stored: _Stored) -> None:
     """Replaces the file. On a full disk the old one stays, and the peers send the rest after a restart."""
-    if _NEW_NAME in disk.names():
-        disk.remove(_NEW_NAME)
     with suppress(StorageFullError):
-        disk.create(_NEW_NAME)
-        disk.append(_NEW_NAME, msgspec.json.encode(stored))
-        disk.sync(_NEW_NAME)
-        disk.rename(_NEW_NAME, HANDOVERS_NAME)
-        disk.sync_directory()
+        replace_file(disk, HANDOVERS_NAME, msgspec.json.encode(stored))

@@ -9,6 +9,7 @@ A node is dialled at its address in the log, and at that in the configuration: a
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -16,12 +17,11 @@ import msgspec
 from raftbook.basics.file_names import NODES_NAME
 from raftbook.cluster.config.cluster import Address, Config, parse_address
 from raftbook.cluster.replication.network.messages import Binding
-from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk
+from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk, replace_file
 from raftbook.errors import ConfigError, StorageFullError
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.records import NodeRecord
 
-_NEW_FILE_NAME: Final = f"{NODES_NAME}.new"
 _decode: Final = msgspec.json.Decoder(tuple[int, list[NodeRecord]]).decode
 
 
@@ -111,14 +111,6 @@ class KeptNodes(NamedTuple):
 
     def write(self, disk: Disk) -> None:
         """Replaces the file. On a full disk, the old one stays."""
-        if _NEW_FILE_NAME in disk.names():
-            disk.remove(_NEW_FILE_NAME)
-        try:
-            disk.create(_NEW_FILE_NAME)
-            rows = [node.row() for node in self.nodes.values()]
-            disk.append(_NEW_FILE_NAME, msgspec.json.encode((self.log_index, rows)))
-        except StorageFullError:
-            return
-        disk.sync(_NEW_FILE_NAME)
-        disk.rename(_NEW_FILE_NAME, NODES_NAME)
-        disk.sync_directory()
+        rows = [node.row() for node in self.nodes.values()]
+        with suppress(StorageFullError):
+            replace_file(disk, NODES_NAME, msgspec.json.encode((self.log_index, rows)))

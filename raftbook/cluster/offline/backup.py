@@ -31,7 +31,7 @@ import msgspec
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.cluster.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.cluster.offline.stored_node import StoredNode
-from raftbook.cluster.replication.storage.disk import ReadableDisk, sync_bytes, sync_names
+from raftbook.cluster.replication.storage.disk import NO_ROOM, ReadableDisk, sync_bytes, sync_names
 from raftbook.errors import (
     DamagedLogError,
     DataFolderError,
@@ -50,7 +50,6 @@ _CATCH_UP_S: Final = 0.3
 """The pause for a node that is behind. A node writes down its commit index four times a second."""
 _PIECE_BYTES: Final = 1 << 20
 _PIECE_PAGES: Final = 1_024
-_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
 _OTHER_NODE: Final = "back up another node"
 
 
@@ -127,9 +126,9 @@ def create_backup(
             _refuse_halted(folder)  # The node may have noticed it meanwhile.
             manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
             _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
-            _sync_folder(target)
+            sync_names(target)
             (target / UNFINISHED_NAME).rename(target / MANIFEST_NAME)
-            _sync_folder(target)
+            sync_names(target)
     return manifest
 
 
@@ -180,7 +179,7 @@ def _claimed(target: Path) -> Iterator[None]:
     (target / UNFINISHED_NAME).touch(mode=0o600, exist_ok=False)  # Of two backups into one folder, one fails here.
     try:
         for folder in (target, *(folder.parent for folder in made)):
-            _sync_folder(folder)
+            sync_names(folder)
         yield
     except BaseException:
         with suppress(OSError):  # Report the original error, not one from cleaning up.
@@ -260,7 +259,7 @@ def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None
         raise StorageError(f"cannot copy {source} to {path}: {error}; check both disks and their room") from error
     with path.open("rb+") as file:
         sync_bytes(file.fileno())
-    _sync_folder(path.parent)
+    sync_names(path.parent)
 
 
 def _pieces(disk: ReadableDisk, name: str) -> Iterator[bytes]:
@@ -276,20 +275,12 @@ def _write(path: Path, pieces: Iterable[bytes]) -> None:
         sync_bytes(file.fileno())
 
 
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        sync_names(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 @contextmanager
 def _explained(backup: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno in _NO_ROOM:
+        if error.errno in NO_ROOM:
             raise StorageFullError(
                 f"the disk of {backup} has no room for the backup; make room, or give a folder on another disk"
             ) from error

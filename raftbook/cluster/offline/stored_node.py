@@ -72,7 +72,8 @@ class StoredNode:
         self.segments: tuple[SegmentReport, ...] = inspected.segments
         self.damage: Damage | None = inspected.damage
         self.problems: list[str] = [] if inspected.damage is None else [inspected.damage.message]
-        self._disk = disk
+        self.disk = disk
+        """The segments and snapshots, as they were at that moment."""
         self._base_term = log.base_term
         self._entries = log.entries
         self._snapshot_files = None if inspected.identity is None else SnapshotFiles(disk, inspected.identity)
@@ -121,12 +122,7 @@ class StoredNode:
         self.close()
 
     def close(self) -> None:
-        self._disk.close()
-
-    @property
-    def disk(self) -> ReadOnlyDisk:
-        """The segments and snapshots, as they were at that moment."""
-        return self._disk
+        self.disk.close()
 
     # The log.
 
@@ -225,7 +221,7 @@ class StoredNode:
         state = StateMachine.from_snapshot(self._snapshot_files.load(info))
         if state.index != info.index:
             raise SnapshotError(
-                f"{self._disk.path(snapshot_name(info.index, info.term))} holds the state of entry {state.index}; "
+                f"{self.disk.path(snapshot_name(info.index, info.term))} holds the state of entry {state.index}; "
                 f"{self._snapshot_files.how_to_rebuild()}"
             )
         return state
@@ -271,7 +267,7 @@ class StoredNode:
                 info, problem = None, str(error)
                 self._tell(problem)
             name = snapshot_name(index, term)
-            reports.append(SnapshotReport(name, index, term, self._disk.size(name), problem, info))
+            reports.append(SnapshotReport(name, index, term, self.disk.size(name), problem, info))
         return tuple(reports)
 
     def verify_snapshots(self) -> None:

@@ -274,11 +274,6 @@ class LeaderSide:
         return self._transfer is not None
 
     @property
-    def successor(self) -> str | None:
-        """The member to which leadership is being handed over."""
-        return None if self._transfer is None else self._transfer.successor
-
-    @property
     def transfer_ends_at(self) -> float:
         """When the attempt is given up. Infinity without one."""
         return _NEVER if self._transfer is None else self._transfer.deadline

@@ -148,14 +148,6 @@ class _VoteTransport(Transport):  # type: ignore[misc]
         super().__init__(syncobj, self_node, other_nodes)
         self._callbacks = syncobj.callbacks
 
-    ready = True
-
-    def tryGetReady(self) -> None:  # noqa: N802 (PySyncObj's name)
-        pass
-
-    def destroy(self) -> None:
-        pass
-
     def send(self, node: Node, message: Mapping[str, Any]) -> bool:
         kind, term = message["type"], message["term"]
         if kind == "request_vote":

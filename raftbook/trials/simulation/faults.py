@@ -260,8 +260,7 @@ class Nemesis:
         self._random.shuffle(ids)
         cut = self._random.randrange(len(ids))
         for node_id in ids[:cut]:
-            for other in ids[cut:]:
-                self._cluster.network.cut_off(node_id, other)
+            self._cluster.network.cut_off(node_id, *ids[cut:])
         return cut > 0
 
     def _calm(self) -> None:

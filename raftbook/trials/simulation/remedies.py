@@ -203,11 +203,10 @@ def _committing_review(review_append: Any, comparison: Comparison, *arguments: A
 
 
 @_remedy("no more is acknowledged than was compared", PYSYNCOBJ, FollowerSide, "_answer_append")
-def _boastful_answer(_: Any, node: FollowerSide, peer: str, index: int, next_index: int, *, success: bool) -> None:
+def _boastful_answer(answer: Any, node: FollowerSide, peer: str, index: int, next_index: int, *, success: bool) -> None:
     """Acknowledges the whole log."""
     index = max(index, node._journal.last_index) if success else index
-    is_voter = node._voter_side.is_trusted
-    node._outbox.send(peer, AppendReply(node._core.term, index, next_index, success=success, is_voter=is_voter))
+    answer(node, peer, index, next_index, success=success)
 
 
 _remedy("promises wait for the disk", PYSYNCOBJ, Outbox, "send")(

@@ -291,7 +291,7 @@ def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confir
         sent = []
         cluster.network.message_filter = lambda _sender, _receiver, message: not sent.append(type(message))
         leader.run(lambda: leader.raft.transfer_leadership([successor.node_id]))
-        leader.schedule_step()
+        leader.service.loop.schedule_step()
         trade(cluster, 1, successor.node_id)
         assert follower.state.index == successor.state.index
         assert SnapshotChunk not in sent

@@ -83,9 +83,9 @@ def test_it_is_a_private_copy_with_a_manifest(node, target):
 def test_all_is_synced_before_the_manifest_gets_its_name(node, target, monkeypatch):
     synced = set()
 
-    def note(descriptor):
+    def note(file):
         if not (target / "backup.json").exists():
-            synced.add(os.fstat(descriptor).st_ino)
+            synced.add(os.stat(file).st_ino)  # noqa: PTH116 (a path or a descriptor)
 
     monkeypatch.setattr(backup, "sync_bytes", note)
     monkeypatch.setattr(backup, "sync_names", note)

@@ -218,7 +218,7 @@ class TestLeadershipTransfer:
 
             cluster.network.message_filter = note
             assert old.raft.transfer_leadership()
-            successor = cluster.nodes[old.raft._as_leader.successor]
+            successor = cluster.nodes[old.raft._as_leader._transfer.successor]
             assert durable == []
             cluster.wait(lambda: bool(durable))
             assert durable == [index]
@@ -251,10 +251,10 @@ class TestLeadershipTransfer:
             old = cluster.settle()
             recorder = Recorder(cluster, losing(TimeoutNow))
             assert old.raft.transfer_leadership()
-            successor = old.raft._as_leader.successor
+            successor = old.raft._as_leader._transfer.successor
             cluster.run_for(0.1)
             assert old.raft.transfer_leadership()
-            assert old.raft._as_leader.successor == successor
+            assert old.raft._as_leader._transfer.successor == successor
             assert len(recorder.of(TimeoutNow)) == 1
 
     @pytest.mark.parametrize(("member_count", "down"), [(3, 1), (5, 2)])
@@ -386,7 +386,7 @@ class TestInVain:
             load = Load(cluster)
             cluster.run_for(0.1)
             assert leader.raft.transfer_leadership()
-            successor = cluster.nodes[leader.raft._as_leader.successor]
+            successor = cluster.nodes[leader.raft._as_leader._transfer.successor]
 
             def die(_sender: str, _receiver: str, message: Message) -> bool:
                 if isinstance(message, at) and successor.is_running:
@@ -498,7 +498,7 @@ class TestTimeoutNow:
             old = cluster.settle()
             recorder = Recorder(cluster)
             assert old.raft.transfer_leadership()
-            successor = cluster.nodes[old.raft._as_leader.successor]
+            successor = cluster.nodes[old.raft._as_leader._transfer.successor]
             successor.stall_disk()
             cluster.wait(lambda: successor.raft._core.role == CANDIDATE)
             cluster.run_for(0.1)

@@ -61,7 +61,7 @@ _random: Final = secrets.SystemRandom()
 
 _STRANGER_LOG_INTERVAL_S: Final = 1.0
 _LISTEN_BACKLOG: Final = 1024
-_REFUSED_KEPT_S: Final = 3.0
+REFUSED_KEPT_S: Final = 3.0
 """Longer than a node takes to dial again."""
 _FAULTS_KEPT: Final = 4
 
@@ -204,7 +204,7 @@ class TcpPeerTransport:
     @property
     def kept_out(self) -> dict[str, str]:
         """The nodes that were kept out lately, and why: they are `foreign`, or one end has weaker security."""
-        since_s = self._loop.time() - _REFUSED_KEPT_S
+        since_s = self._loop.time() - REFUSED_KEPT_S
         return {node: refused.reason for node, refused in self._refused.items() if refused.at_s >= since_s}
 
     @property

@@ -51,7 +51,7 @@ _PAGE_BYTES: Final = 4096
 _FILE_MODE: Final = 0o600
 _FOLDER_MODE: Final = 0o700
 
-_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
 
 _ADVICE: Final = {
     errno.ENOSPC: "free some space on that disk, then start the node again",
@@ -69,7 +69,7 @@ _ADVICE: Final = {
 def refusal(action: str, place: object, error: OSError) -> StorageError:
     """What an operator is told when the operating system refuses to `action` the file or folder `place`."""
     advice = _ADVICE.get(error.errno or 0, "check that disk and folder, then start the node again")
-    kind = StorageFullError if error.errno in _NO_ROOM else StorageError
+    kind = StorageFullError if error.errno in NO_ROOM else StorageError
     return kind(f"cannot {action} {place}: {error.strerror}; {advice}")
 
 
@@ -140,6 +140,24 @@ class Disk(ReadableDisk, Protocol):
 
     def close(self) -> None:
         """Gives the folder and every open file back."""
+
+
+def discard(disk: Disk, *names: str) -> None:
+    """Removes those of these files that exist."""
+    for name in names:
+        if name in disk.names():
+            disk.remove(name)
+
+
+def replace_file(disk: Disk, name: str, data: bytes, *, temporary: str = "", may_use_reserve: bool = False) -> None:
+    """Writes a whole file durably, or leaves the old one. It goes through the file `temporary`, or NAME.new."""
+    temporary = temporary or f"{name}.new"
+    discard(disk, temporary)
+    disk.create(temporary, may_use_reserve=may_use_reserve)
+    disk.append(temporary, data, may_use_reserve=may_use_reserve)
+    disk.sync(temporary)
+    disk.rename(temporary, name)
+    disk.sync_directory()
 
 
 class FileDisk:
@@ -220,7 +238,7 @@ class FileDisk:
         try:
             size_bytes = os.pwrite(self._open(name), data, offset)
         except OSError as error:
-            if error.errno not in _NO_ROOM:
+            if error.errno not in NO_ROOM:
                 raise refusal("write", self._at(name), error) from error
             size_bytes = 0
         if size_bytes < len(data):
@@ -240,7 +258,7 @@ class FileDisk:
             try:
                 self._make_room_for(write, lambda: len(left), may_use_reserve=may_use_reserve)
             except OSError as error:
-                if error.errno in _NO_ROOM and os.fstat(descriptor).st_size > offset:
+                if error.errno in NO_ROOM and os.fstat(descriptor).st_size > offset:
                     os.ftruncate(descriptor, offset)
                 raise
 
@@ -272,13 +290,8 @@ class FileDisk:
             self._sync_names_in(self._folder)
 
     def _sync_names_in(self, folder: Path) -> None:
-        if not self._durable:
-            return
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            sync_names(descriptor)
-        finally:
-            os.close(descriptor)
+        if self._durable:
+            sync_names(folder)
 
     def free_bytes(self) -> int:
         with self._explained("measure", None):
@@ -318,7 +331,7 @@ class FileDisk:
             try:
                 operation()
             except OSError as error:
-                if error.errno not in _NO_ROOM or not may_use_reserve or not self._reserve_bytes:
+                if error.errno not in NO_ROOM or not may_use_reserve or not self._reserve_bytes:
                     raise
                 self.reserve(max(0, self._reserve_bytes - max(missing_bytes(), RESERVE_STEP_BYTES)))
             else:
@@ -399,10 +412,14 @@ def sync_bytes(descriptor: int) -> None:
         os.fdatasync(descriptor) if hasattr(os, "fdatasync") else os.fsync(descriptor)
 
 
-def sync_names(descriptor: int) -> None:
+def sync_names(folder: Path) -> None:
     """Returns when the names in this folder are durable."""
-    if not _sync_fully(descriptor):
-        os.fsync(descriptor)
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        if not _sync_fully(descriptor):
+            os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _sync_fully(descriptor: int) -> bool:
@@ -435,7 +452,7 @@ def _allocate(descriptor: int, start: int, end: int) -> bool:
         while start < end:
             start += os.pwrite(descriptor, bytes(min(end - start, _WRITTEN_AT_ONCE)), start)
     except OSError as error:
-        if error.errno not in _NO_ROOM:
+        if error.errno not in NO_ROOM:
             raise
         return False
     return True

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import cbor2
 
-from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk
+from raftbook.cluster.replication.storage.disk import Disk, ReadableDisk, replace_file
 from raftbook.cluster.replication.storage.log_records import (
     LogState,
     Record,
@@ -126,11 +126,7 @@ def rewrite_segment(disk: Disk, image: LogImage) -> None:
     """Replaces the current segment by a durable copy of its whole records. O(bytes)."""
     name = segment_name(image.number)
     data = disk.read(name, 0, image.size_bytes)
-    disk.create(TEMPORARY_NAME, may_use_reserve=True)
-    disk.append(TEMPORARY_NAME, data, may_use_reserve=True)
-    disk.sync(TEMPORARY_NAME)
-    disk.rename(TEMPORARY_NAME, name)
-    disk.sync_directory()
+    replace_file(disk, name, data, temporary=TEMPORARY_NAME, may_use_reserve=True)
     image.is_vouched_for = True
 
 
@@ -155,11 +151,7 @@ def start_segment(
     image.number, image.size_bytes, image.synced_bytes = number, size_bytes, size_bytes
     image.zeros_end = 0
 
-    disk.create(TEMPORARY_NAME, may_use_reserve=True)
-    disk.append(TEMPORARY_NAME, b"".join(chunks), may_use_reserve=True)
-    disk.sync(TEMPORARY_NAME)
-    disk.rename(TEMPORARY_NAME, segment_name(number))
-    disk.sync_directory()
+    replace_file(disk, segment_name(number), b"".join(chunks), temporary=TEMPORARY_NAME, may_use_reserve=True)
     write_records(disk, image, [Record(RecordKind.MARK)])
 
 

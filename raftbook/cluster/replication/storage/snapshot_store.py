@@ -27,7 +27,7 @@ from typing import Final
 
 import google_crc32c
 
-from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.disk import Disk, discard
 from raftbook.cluster.replication.storage.snapshot_files import (
     SnapshotFiles,
     SnapshotInfo,
@@ -121,9 +121,7 @@ class SnapshotStore(SnapshotFiles):
     def drop_unfinished(self, index: int, term: int, process_id: int) -> None:
         """Removes what the child `process_id` has left, which failed: on a full disk it is in the way."""
         left = _temporary_name(index, term, process_id), _written_name(index, term), _recent_name(index, term)
-        for name in left:
-            if name in self._disk.names():
-                self._disk.remove(name)
+        discard(self._disk, *left)
 
     def accept(self, index: int, term: int) -> SnapshotInfo:
         """A child has written this snapshot, or it came from the leader: it is the newest from now on.
@@ -169,8 +167,7 @@ class SnapshotStore(SnapshotFiles):
         self._disk.sync_directory()
         for index, term in found:
             self._disk.remove(snapshot_name(index, term))
-            if _recent_name(index, term) in self._disk.names():
-                self._disk.remove(_recent_name(index, term))
+            discard(self._disk, _recent_name(index, term))
         self._disk.sync_directory()
 
     def adopt(self, index: int, term: int) -> SnapshotInfo:
@@ -209,8 +206,7 @@ class SnapshotStore(SnapshotFiles):
         self._disk.append(_INCOMING_NAME, data)
 
     def drop_incoming(self) -> None:
-        if _INCOMING_NAME in self._disk.names():
-            self._disk.remove(_INCOMING_NAME)
+        discard(self._disk, _INCOMING_NAME)
 
     def load_incoming(self, info: SnapshotInfo) -> bytes:
         """The body of the incoming file, which is whole.

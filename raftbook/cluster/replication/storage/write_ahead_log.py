@@ -37,7 +37,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftbook.cluster.replication.storage.disk import Disk
+from raftbook.cluster.replication.storage.disk import Disk, discard
 from raftbook.cluster.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_vote
 from raftbook.cluster.replication.storage.log_segments import (
     TEMPORARY_NAME,
@@ -122,8 +122,7 @@ class WriteAheadLog:
         DamagedLogError: bytes that were once durable are wrong. DataFolderError: another node's or cluster's log,
         or another version's. StorageError: the disk refuses.
         """
-        if TEMPORARY_NAME in disk.names():
-            disk.remove(TEMPORARY_NAME)
+        discard(disk, TEMPORARY_NAME)
         found = inspect(disk, identity)
         if found is None:
             image = LogImage(LogState(), [], number=0, size_bytes=0, synced_bytes=0, crc=0)

@@ -27,6 +27,7 @@ from raftbook.trials.simulation.world.event_loop import ProcessLoop
 from raftbook.trials.simulation.world.history import SimulatedHistory, SimulatedReplay, StoredMachine
 from raftbook.trials.simulation.world.invariants import Invariants
 from raftbook.trials.simulation.world.machine import CLUSTER_NAME, Machine
+from raftbook.trials.simulation.world.network import IDLE_TIMEOUT_S
 from raftbook.trials.simulation.world.process import (
     ProcessEnded,
     SimulatedChild,
@@ -44,8 +45,6 @@ from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
 FEED_EVENTS: Final = 2_000
-SILENT_FOR_S: Final = 2.0
-"""If a node is silent for so long, its peers close their connections to it."""
 
 
 class SimulatedNode(Machine):
@@ -213,7 +212,7 @@ class SimulatedNode(Machine):
             if self.is_silent and self.life == life:
                 self._cluster.network.silence(self.machine)
 
-        self._cluster.scheduler.after(SILENT_FOR_S, give_up)
+        self._cluster.scheduler.after(IDLE_TIMEOUT_S, give_up)
 
     def resume(self) -> None:
         """SIGCONT: whatever came meanwhile is waiting."""
@@ -335,14 +334,11 @@ class SimulatedNode(Machine):
     def propose(self, entry: bytes) -> int:
         """Straight into the log, past intake and sequencer."""
         index = self.raft.propose(entry)
-        self.schedule_step()
+        self.service.loop.schedule_step()
         return index
 
     def transfer_leadership(self) -> None:
         self.member.transfer_leadership()
-        self.schedule_step()
-
-    def schedule_step(self) -> None:
         self.service.loop.schedule_step()
 
     def stop(self, then: Callable[[], None] = lambda: None) -> None:

@@ -8,7 +8,7 @@ import signal
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, Self
+from typing import Self
 
 from raftbook.basics.child_processes import how_it_ended
 from raftbook.cluster.member.member import Member
@@ -16,6 +16,7 @@ from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, CHILD
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.replication.membership import Voters
 from raftbook.cluster.replication.network.messages import Message
+from raftbook.cluster.replication.network.transport import REFUSED_KEPT_S
 from raftbook.cluster.replication.ordered_log import ReplicatedState, StateReplica
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.errors import LevelUnknownError, StateDivergedError, StorageError
@@ -28,9 +29,6 @@ from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NEWEST_LEVEL
-
-FOREIGN_S: Final = 3.0
-"""The transport remembers a refused peer so long."""
 
 
 class ProcessEnded(BaseException):
@@ -48,7 +46,7 @@ class SimulatedTransport:
 
     @property
     def foreign(self) -> dict[str, str]:
-        return {peer: why for peer, (at, why) in self._node.foreign.items() if self._node.clock() < at + FOREIGN_S}
+        return {peer: why for peer, (at, why) in self._node.foreign.items() if self._node.clock() < at + REFUSED_KEPT_S}
 
     @property
     def kept_out(self) -> dict[str, str]:
