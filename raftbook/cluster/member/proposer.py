@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from raftbook.cluster.intake import Intake
@@ -37,40 +38,26 @@ WORK_PAUSE_S: Final = 0.01
 _NS: Final = 1_000_000_000
 
 
+@dataclass(eq=False, repr=False)
 class Proposer:
     """It proposes nothing unless the member leads, and the voters have space on their disks."""
 
-    def __init__(
-        self,
-        node_id: str,
-        raft: RaftNode,
-        replica: Replica,
-        intake: Intake,
-        sequencer: Sequencer,
-        identity: ClusterIdentity,
-        space: FreeSpace,
-        releases: Mapping[str, Release],
-        folder: StorageFolder,
-        transport: PeerTransport,
-        settings: MemberSettings,
-        clock: Callable[[], float],
-        agreed_clock_ns: Callable[[], int],
-        random_source: random.Random,
-    ) -> None:
-        self._node_id = node_id
-        self._raft = raft
-        self._replica = replica
-        self._intake = intake
-        self._sequencer = sequencer
-        self._identity = identity
-        self._space = space
-        self._releases = releases
-        self._folder = folder
-        self._transport = transport
-        self._settings = settings
-        self._clock = clock
-        self._agreed_clock_ns = agreed_clock_ns
-        self._random = random_source
+    _node_id: str
+    _raft: RaftNode
+    _replica: Replica
+    _intake: Intake
+    _sequencer: Sequencer
+    _identity: ClusterIdentity
+    _space: FreeSpace
+    _releases: Mapping[str, Release]
+    _folder: StorageFolder
+    _transport: PeerTransport
+    _settings: MemberSettings
+    _clock: Callable[[], float]
+    _agreed_clock_ns: Callable[[], int]
+    _random: random.Random
+
+    def __post_init__(self) -> None:
         self._founding_index = 0
         """Of the entry with which this leader has founded the cluster, or has given it its id."""
         self._pause_after, self._pause_ends_at = 0, 0.0

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal
@@ -17,20 +18,15 @@ _LONG_ENTRY_FACTOR: Final = 3
 _MOST_PATIENCE_S: Final = 60.0
 
 
+@dataclass(eq=False, repr=False)
 class Applier:
-    def __init__(
-        self,
-        core: RaftCore,
-        journal: Journal,
-        replica: StateReplica,
-        clock: Callable[[], float],
-        settings: RaftSettings,
-    ) -> None:
-        self._core = core
-        self._journal = journal
-        self._replica = replica
-        self._clock = clock
-        self._settings = settings
+    _core: RaftCore
+    _journal: Journal
+    _replica: StateReplica
+    _clock: Callable[[], float]
+    _settings: RaftSettings
+
+    def __post_init__(self) -> None:
         self._long_work_at = float("-inf")
 
     def note_long_work(self) -> None:
