@@ -107,6 +107,11 @@ def write_ahead_bytes(max_bytes: int) -> int:
     return min(MOST_WRITE_AHEAD_BYTES, max_bytes // WRITE_AHEAD_SHARE)
 
 
+def database_share(max_bytes: int, *, has_large_blocks: bool) -> int:
+    """The part of the history's limit that the database gets. It keeps all while it has an earlier release's blocks."""
+    return max_bytes if has_large_blocks else max_bytes - write_ahead_bytes(max_bytes)
+
+
 def size_of(connection: sqlite3.Connection) -> int:
     """The bytes that the history takes of the file. The rest is free for what comes."""
     names = ("page_count", "freelist_count", "page_size")

@@ -8,7 +8,7 @@ from raftbook.market_data.candles import HOUR_NS, MINUTE_NS
 from raftbook.records.history.items import place_of
 from raftbook.records.history.questions import Find, FindRoom, Room
 from raftbook.records.history.search.scan import Steps, block_range
-from raftbook.records.history.store import Reader, read_block, size_of, write_ahead_bytes
+from raftbook.records.history.store import Reader, database_share, read_block, size_of
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 
 _WARNING_PERCENT: Final = 80
@@ -20,7 +20,7 @@ def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
     """The growth is the share of the blocks that were written lately, times the size. O(log blocks)."""
     yield
     connection, size = reader.connection, size_of(reader.connection)
-    room = question.max_bytes - (0 if reader.has_large_blocks else write_ahead_bytes(question.max_bytes))
+    room = database_share(question.max_bytes, has_large_blocks=reader.has_large_blocks)
     has_removed = reader.extent.removed_up_to > 0
     sql = "SELECT (SELECT min(number) FROM blocks), (SELECT max(number) FROM blocks)"
     first, last = connection.execute(sql).fetchone()

@@ -11,6 +11,7 @@ from raftbook.records.history.store import (
     MOST_WRITE_AHEAD_BYTES,
     WRITE_AHEAD_SHARE,
     Store,
+    database_share,
     write_ahead_bytes,
 )
 from raftbook.records.history.worker.messages import Settings
@@ -57,9 +58,9 @@ class Limits:
         return shutil.disk_usage(self._settings.folder).free >= self._settings.room_bytes + size_bytes
 
     def database_bytes(self, store: Store) -> int:
-        if store.is_converted:
-            return self._settings.most_bytes - self.write_ahead_bytes
-        return self._settings.most_bytes + ADDED_PAGES * store.page_bytes
+        has_large_blocks = not store.is_converted
+        added_bytes = ADDED_PAGES * store.page_bytes if has_large_blocks else 0
+        return database_share(self._settings.most_bytes, has_large_blocks=has_large_blocks) + added_bytes
 
     def copy_bytes(self, store: Store) -> int:
         """What a copy takes of the disk, with its write-ahead file."""
