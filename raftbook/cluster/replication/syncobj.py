@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from importlib.metadata import version
+from functools import cache
+from importlib import metadata
 from typing import Any, Final, Protocol, Self
 
 import pysyncobj.syncobj
@@ -29,6 +30,8 @@ from raftbook.errors import ConfigError
 SUPPORTED_VERSION: Final = "0.3.17"
 
 NEVER_S: Final = 1e12
+
+version = cache(metadata.version)  # It reads files, and a simulation starts thousands of nodes.
 
 
 class CoreCallbacks(Protocol):

@@ -235,7 +235,8 @@ class SimulatedDisk:
     def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
         file = self._files[name]
         zero_bytes = len(file.current) - offset
-        assert file.current.count(0, offset) == zero_bytes, f"{name} does not have only zeros from byte {offset} on"
+        assert zero_bytes >= 0, f"{name} ends before byte {offset}"
+        assert file.current.endswith(bytes(zero_bytes)), f"{name} does not have only zeros from byte {offset} on"
         operation: Operation = "overwrite" if zero_bytes else "append"
         self._begin(operation, name, "write", lambda: file.write(offset, data[: len(data) // 2]))
         room_bytes = zero_bytes + self._room_for(max(0, len(data) - zero_bytes), may_use_reserve=may_use_reserve)
