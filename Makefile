@@ -25,8 +25,10 @@ demo: $(VENV)/ready
 
 # The four tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
 PYTEST := $(BIN)/python -m pytest --dist loadgroup
+
+# By default, xdist runs the smallest groups last. Here those are the tests with real nodes, which take longest.
 test: $(VENV)/collected
-	$(PYTEST) --numprocesses 2 -m quick
+	$(PYTEST) --numprocesses 2 --no-loadscope-reorder -m quick
 
 test-system: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m system

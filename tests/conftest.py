@@ -63,8 +63,15 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks each test with its tier, before `-m` selects."""
+    """Marks each test with its tier, before `-m` selects, and gives the quick tests of a file to one process.
+
+    The file's fixtures are then made once. And xdist's work grows with the square of the number of groups, where each
+    test without a group counts as one.
+    """
     leave_one_tier_each(items)
+    for item in items:
+        if tier_of(item) == "quick" and item.get_closest_marker("xdist_group") is None:
+            item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item):
@@ -107,6 +114,13 @@ def pytest_collection_finish() -> None:
     """
     gc.freeze()
     gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def without_earlier_garbage():
+    """Frees the garbage of earlier files. What remains, such as caches and reports, is never scanned again."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(autouse=True)

@@ -69,6 +69,12 @@ def parse(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"), str(path))
 
 
+@cache
+def nodes_of(tree: ast.Module) -> tuple[ast.AST, ...]:
+    """A walk through all sources takes a second, so the checks share one."""
+    return tuple(ast.walk(tree))
+
+
 class Module(NamedTuple):
     name: str
     path: Path
@@ -101,7 +107,7 @@ POINTING_BACK = {(f"{ENGINE}.state.order", f"{ENGINE}.state.{name}") for name in
 def imports_of(tree: ast.Module) -> list[str]:
     """The full names of all modules that are imported, at the top, in functions and for type checking alike."""
     imported = []
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.Import):
             imported += [alias.name for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
@@ -203,8 +209,8 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
 
 def looks_at_the_engine(tree: ast.Module) -> list[str]:
     """The imports from the engine, and the attributes that lead to the exchange or its books."""
-    attributes = [node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)]
-    for node in ast.walk(tree):
+    attributes = [node.attr for node in nodes_of(tree) if isinstance(node, ast.Attribute)]
+    for node in nodes_of(tree):
         if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(("getattr", "attrgetter")):
             paths = [str(argument.value) for argument in node.args if isinstance(argument, ast.Constant)]
             attributes += [name for path in paths for name in path.split(".")]
@@ -212,7 +218,7 @@ def looks_at_the_engine(tree: ast.Module) -> list[str]:
     # `from raftbook.queries.markets import BookSide` would be a way round.
     imported += [
         alias.name
-        for node in ast.walk(tree)
+        for node in nodes_of(tree)
         if isinstance(node, ast.ImportFrom)
         for alias in node.names
         if alias.name in ("Exchange", "OrderBook", "BookSide") and not within(node.module or "", [ENGINE])
@@ -304,13 +310,13 @@ def inexact(tree: ast.Module) -> list[str]:
     """Floats, and what would make the result depend on addresses, hash seeds or the order within a set."""
     membership_tests = {
         id(operand)
-        for node in ast.walk(tree)
+        for node in nodes_of(tree)
         if isinstance(node, ast.Compare)
         for operator, operand in zip(node.ops, node.comparators, strict=True)
         if isinstance(operator, ast.In | ast.NotIn)
     }
     wrong = []
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.Constant) and isinstance(node.value, float | complex):
             wrong.append((node, "a float"))
         elif isinstance(node, ast.BinOp | ast.AugAssign) and isinstance(node.op, ast.Div):

@@ -17,7 +17,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 import hatch_build
 from raftbook.engine import is_compiled
-from tests.test_architecture import parse
+from tests.test_architecture import nodes_of, parse
 
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 
@@ -60,7 +60,7 @@ def compiled_at():
 
 
 def lines_of_lazy_generators(source):
-    nodes = [*ast.walk(parse(PROJECT_ROOT / source))]
+    nodes = nodes_of(parse(PROJECT_ROOT / source))
     consumed = {
         id(call.args[0])
         for call in nodes
@@ -79,7 +79,7 @@ def test_no_generator_is_meant_to_be_lazy():
 def test_no_compiled_class_inherits_from_plain_python():
     """mypyc compiles such a class without a word, and the process may crash when it frees an instance."""
     trees = [parse(PROJECT_ROOT / source) for source in SOURCES]
-    classes = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.ClassDef)]
+    classes = [node for tree in trees for node in nodes_of(tree) if isinstance(node, ast.ClassDef)]
     bases = {ast.unparse(base).partition("[")[0] for node in classes for base in node.bases}
     supported = {"Enum", "IntEnum", "StrEnum", "Exception", "NamedTuple", "Protocol", "Generic", "dict"}
     assert bases - {node.name for node in classes} - supported == set()

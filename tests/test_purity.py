@@ -17,7 +17,7 @@ from functools import cache
 
 import pytest
 
-from tests.test_architecture import MODULES, PACKAGES, TREE, within
+from tests.test_architecture import MODULES, PACKAGES, TREE, nodes_of, within
 
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 
@@ -56,7 +56,7 @@ class Source:
         self.name, self.tree = name, tree
         self.imported: dict[str, str] = {}
         self.defined: dict[str, list[ast.stmt]] = {}
-        for node in ast.walk(tree):
+        for node in nodes_of(tree):
             if isinstance(node, ast.ImportFrom):
                 self.imported |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
             elif isinstance(node, ast.Import):
@@ -153,7 +153,7 @@ def marked_units() -> set[str]:
 def marked_code(source: Source) -> list[ast.AST]:
     if within(source.name, marked_units()):
         return [source.tree]
-    definitions = [node for node in ast.walk(source.tree) if isinstance(node, Definition)]
+    definitions = [node for node in nodes_of(source.tree) if isinstance(node, Definition)]
     return [node for node in definitions if MARK.search(ast.get_docstring(node) or "")]
 
 

@@ -13,7 +13,7 @@ from raftbook.vocabulary import cbor, event_bytes
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import add_fields, encode_plain
 from raftbook.vocabulary.readers.cursor import Cursor
-from tests.test_architecture import MODULES, imports_of, within
+from tests.test_architecture import MODULES, imports_of, nodes_of, within
 
 NUMBERS = st.tuples(st.integers(-(2**63), 2**64 - 1), st.integers(0, 18))
 FIELDS = st.none() | st.booleans() | st.integers(0, 2**63 - 1) | st.text(max_size=300) | NUMBERS
@@ -78,7 +78,7 @@ def knowledge_of_bytes(source: str, tree: ast.Module) -> list[str]:
     names = {f"{module.__name__}.{name}" for module, listed in LOW_LEVEL.items() for name in listed.split()}
     has_events = any(within(imported, READERS) for imported in imports_of(tree))
     found = []
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.ImportFrom):
             whole = [f"{node.module}.{alias.name}" for alias in node.names]
             found += [name for name in whole if name in names or name in (module.__name__ for module in LOW_LEVEL)]

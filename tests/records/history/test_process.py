@@ -400,6 +400,7 @@ def busy():
     return Played(seed=5, entries=3_000)
 
 
+@pytest.mark.xdist_group("busy history")
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.process._TURN_S", 0.0002)
     most_bytes = 400_000
@@ -415,6 +416,7 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
 
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
+@pytest.mark.xdist_group("busy history")
 def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
     if is_of_earlier_release:
         write_earlier_file(tmp_path / HISTORY_NAME, busy.items(), busy.index, items_per_block=100)
@@ -441,6 +443,7 @@ def whole(busy, tmp_path_factory):
 
 
 @pytest.mark.parametrize("case", ["full", "full and too long", "full with a gap", "new trades fit"])
+@pytest.mark.xdist_group("busy history")
 def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.limits.CONVERSION_STEP_BYTES", 0)
     per_block = len(busy.items()) // 2 - 10  # So a copy has many more fresh items for a while than the file has.
