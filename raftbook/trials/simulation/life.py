@@ -183,7 +183,7 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
 
     # Some lives give a leader less room than its peers hold, which no configuration can. It takes the rest in rounds.
     rounds = sum(len(node.member.intake) for node in cluster.running) // cluster.settings.intake.peer_max_items
-    cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S + rounds * (SPREAD_AFTER_S + REPEAT_AFTER_S))
+    cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S + rounds * (SPREAD_AFTER_S + REPEAT_AFTER_S) + _appends_s(cluster))
     converged_at = cluster.scheduler.now
     for node in cluster.members:
         # What is entered at this node is executed on all nodes soon.
@@ -192,6 +192,14 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
         cluster.wait(partial(_have_executed, cluster, origin, sequence), timeout_s=COMMIT_S)
     cluster.settle()
     return recovered_at - healed_at, converged_at - healed_at
+
+
+def _appends_s(cluster: SimulatedCluster) -> float:
+    """The time that tiny appends need for the node that lags most. An observer gets one append a round trip."""
+    settings, applied = cluster.settings, min(node.state.index for node in cluster.members)
+    lacking_bytes = sum(len(one.entry or b"") for index, one in cluster.checks.decided.items() if index > applied)
+    appends = 2 * lacking_bytes // settings.raft.append_limit_bytes  # On average, an append is at least half full.
+    return appends * (2 * settings.delay_s[1] + settings.sync_s[1])
 
 
 def come_to_rest(cluster: SimulatedCluster) -> None:
