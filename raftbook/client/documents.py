@@ -155,6 +155,7 @@ EventName: TypeAlias = Literal[
     "adjustment_rejected",
     "fill_corrected",
     "money_moved",
+    "trade_broken",
 ]
 
 
@@ -1184,6 +1185,12 @@ class Event(TypedDict, total=False):
     trade_log_index: int
     trade_price: str
     trade_quantity: str
+    previous_trade_id: int
+    previous_price: str
+    latest_trade_id: int
+    latest_price: str
     is_maker: bool
     cause: str
     dividend_asset: str
+    last_price: str
+    last_trade_id: int

@@ -101,6 +101,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.engine.adjustments import with_trade
+from raftbook.engine.broken_trades import with_other_trades
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.outcome import Outcome
 from raftbook.vocabulary.commands import (
@@ -170,6 +171,7 @@ from raftbook.vocabulary.events import (
     SettlementEvent,
     Ticked,
     Trade,
+    TradeBroken,
     TransferEvent,
 )
 from raftbook.vocabulary.execution import Execution
@@ -310,6 +312,7 @@ __all__ = [
     "Ticked",
     "TimeInForce",
     "Trade",
+    "TradeBroken",
     "TradingStatus",
     "Transfer",
     "TransferEvent",
@@ -320,6 +323,7 @@ __all__ = [
     "Weekday",
     "Withdraw",
     "is_compiled",
+    "with_other_trades",
     "with_trade",
 ]
 

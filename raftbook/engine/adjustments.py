@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
+from raftbook.engine.broken_trades import break_trade, other_trades_fit
 from raftbook.engine.contracts import price_of_result
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
 from raftbook.engine.questions import enter_prices, named_answers, prices_of
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
-from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, NONE, SELL
+from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, SELL
 from raftbook.vocabulary.commands import CorrectQuestion, CorrectSettlement, CorrectTrade, PayDividend
 from raftbook.vocabulary.events import Fill, FillCorrection
 from raftbook.vocabulary.records import AdjustmentRecord
@@ -111,6 +112,8 @@ def adjust(state: State, command: Adjustment) -> None:
     for event, fill in plan.fills:
         assert isinstance(command, CorrectTrade)
         writer.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
+    if isinstance(command, CorrectTrade):
+        break_trade(state, command, plan.fills[0][1])
     enter_prices(state, plan.prices)
     for (name, asset), units in plan.totals.items():
         writer.note_long_work()
@@ -229,12 +232,12 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
         return Plan(known, is_duplicate=True)
     book = state.catalog.find(command.symbol or "")
     last_trade_id: int = state.writer.last_trade_id
-    if book is None or book.last_trade == NONE or command.trade_id > last_trade_id or command.trade_log_index is None:
+    if book is None or not book.has_traded or command.trade_id > last_trade_id or command.trade_log_index is None:
         return _NO_SUCH_TRADE
     if book.settlement_price is not None:
         return Refusal(Reason.ALREADY_SETTLED, f"{book.symbol} is settled, so its trades stand; use transfers")
     terms = _units_of_trade(book, command)
-    if terms is None:
+    if terms is None or not other_trades_fit(state, book, command):
         return _NO_SUCH_TRADE
     price, quantity = terms
     instrument, contract = book.instrument, book.listing.contract

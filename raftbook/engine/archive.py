@@ -81,6 +81,8 @@ def _packed(state: State, book: OrderBook) -> bytes:
         contract is not None and contract.is_ruled_out,
         contract.correctable_until if contract is not None and contract.is_correctable(state.writer.time) else None,
         priced_trades(state, book) if book.listing.is_spot else [],
+        book.standing.packed(ENDED) if book.settlement_price is None else b"",
+        book.has_broken_trades,
     )
     packed: bytes = encode_plain(stored(row, state.feature_level))
     return packed

@@ -9,7 +9,7 @@ from raftbook.engine.archive import retire_if_over, save_if_archived
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
 from raftbook.engine.trading.validation import refusal_of_price
 from raftbook.engine.trading_status import change_status
-from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, TRADING
+from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, NONE, TRADING
 from raftbook.vocabulary.records import PositionRecord
 from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, CORRECTABLE_NS, MAX_INTEGER, PAYOUTS_PER_ENTRY, Number, Reason
 
@@ -133,7 +133,7 @@ def positions_in(book: OrderBook, account: str | None) -> list[PositionRecord]:
 
 
 def price_of_positions(book: OrderBook) -> int:
-    """The price that gives them their value: that of the settlement, or else the last trade."""
+    """The price that gives them their value: that of the settlement, or else the last trade. It may be NONE."""
     contract = book.listing.contract
     price: int = book.last_trade
     return price if contract is None or contract.settlement_price is None else contract.settlement_price
@@ -144,5 +144,7 @@ def position_record(book: OrderBook, account: str, quantity: int, paid: int, pri
     assert settlement is not None
     assert contract is not None
     value = contract.value(quantity, price)
+    if price == NONE and quantity != 0:  # Its trades stand, but their prices are no longer known.
+        value = max(0, paid)
     cost, worth, profit = [Number(amount, settlement.quote_decimals) for amount in [paid, value, capped(value - paid)]]
     return PositionRecord(account, book.symbol, Number(quantity, book.listing.quantity_decimals), cost, worth, profit)

@@ -683,7 +683,10 @@ class Exchange(State):
         order = self.registry.orders.get(index(order_id))
         if not isinstance(order, Order) or order.status != UNTRIGGERED or not order.is_trailing:
             return None
-        return min(self.books[order.symbol].trail_of(order).trigger_price(order), MAX_INTEGER)
+        book = self.books[order.symbol]
+        if book.last_price is None:  # Its trades were taken back.
+            return None
+        return min(book.trail_of(order).trigger_price(order), MAX_INTEGER)
 
     def refusal_of(self, command: NewOrder | NewList, most_looks: int = MAX_INTEGER) -> Refusal | None:
         """Why the order or list would be refused now, if its client order ids were new. This changes nothing.

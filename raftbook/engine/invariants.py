@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raftbook.engine.api_keys import fault_of_accounts
+from raftbook.engine.broken_trades import can_trade_at
 from raftbook.engine.money_invariants import broken, broken_by, check_adjustments, check_money, check_results, require
 from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
@@ -517,6 +518,7 @@ def _check_book(book: OrderBook, registry: OrderRegistry, has_looked: bool) -> i
     require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
     is_floor = book.last_trade == 0 and book.listing.is_contract
     require(book.last_trade == NONE or book.last_trade > 0 or is_floor, f"{book.symbol}: the last price is positive")
+    _check_standing(book)
     settlement = book.listing.settlement
     if settlement is not None:
         instrument = book.instrument
@@ -544,13 +546,25 @@ def _check_book(book: OrderBook, registry: OrderRegistry, has_looked: bool) -> i
         _check_stops(book, stops)
     for trail in (book.buy_trail, book.sell_trail):
         count += _check_level(book, trail.queue, f"{book.symbol} trailing", registry)
-        _check_trail(book, trail, has_looked)
+        _check_trail(book, trail, has_looked and book.new_stops is None)
     require([*book.inactive] == sorted(book.inactive), f"{book.symbol}: inactive orders are in order-id order")
     for order_id, order in book.inactive.items():
         is_known = registry.orders.get(order_id) is order and order.listing is book.listing
         require(is_known and order.status == INACTIVE, f"order {order_id}: it is registered, and inactive")
     _check_status(book, gathered_ioc, has_looked)
     return count + len(book.inactive)
+
+
+def _check_standing(book: OrderBook) -> None:
+    prices = book.standing.prices(book.phase)
+    if prices:
+        trade_ids = list(prices)
+        is_sorted = trade_ids == sorted(trade_ids) and trade_ids[0] > 0
+        require(is_sorted and prices[trade_ids[-1]] == book.last_price, f"{book.symbol}: the last trade stands")
+        is_valid = can_trade_at(book, min(prices.values())) and can_trade_at(book, max(prices.values()))
+        require(is_valid, f"{book.symbol}: standing trades have valid prices")
+    if book.new_stops is not None:
+        require(book.has_broken_trades and not book.new_stops, f"{book.symbol}: only a correction pauses stops")
 
 
 def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]:
@@ -589,7 +603,12 @@ def _check_trail(book: OrderBook, trail: Trail, has_looked: bool) -> None:
     last_price: int = book.last_trade
     for stop in trail.queue:
         let_others_run()
-        if stop.status != UNTRIGGERED or not stop.is_trailing or book.trail_of(stop) is not trail or last_price == NONE:
+        if (
+            stop.status != UNTRIGGERED
+            or not stop.is_trailing
+            or book.trail_of(stop) is not trail
+            or not book.has_traded
+        ):
             raise broken_by(stop, "a stop that trails is untriggered, and has seen a trade")
         best, limit = trail.best_price(stop), trail.trigger_price(stop)
         if has_looked and not (best <= last_price < limit if stop.side == BUY else limit < last_price <= best):
@@ -608,7 +627,7 @@ def _check_status(book: OrderBook, gathered_ioc: dict[int, Order], has_looked: b
         require(
             bid is None or ask is None or bid.price < ask.price, f"{book.symbol}: the best bid is below the best ask"
         )
-    if last_price != NONE and has_looked:
+    if last_price != NONE and has_looked and book.new_stops is None:
         for stops in (book.stops_above, book.stops_below):
             require(
                 stops.best is None or stops.best.rank > last_price * stops.sign,

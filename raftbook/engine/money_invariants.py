@@ -92,6 +92,10 @@ def check_adjustments(state: State) -> None:
         if record.trade_id is not None:
             is_once = adjustments.of_trade(record.trade_id) is record and record.trade_id <= last_trade_id
             require(is_once and record.symbol in state.books, "only a trade that happened is taken back, and once")
+    for trade_id, (previous_id, _) in adjustments.previous_trades.items():
+        let_others_run()
+        is_broken = adjustments.of_trade(trade_id) is not None
+        require(is_broken and previous_id < trade_id, "only a trade that was taken back is linked to an earlier one")
 
 
 def check_results(state: State, trusts_archive: bool) -> None:
@@ -174,7 +178,7 @@ def _check_contract(state: State, book: OrderBook, settlement: Settlement, contr
         traders += int(position.has_traded)
     require(not exposures, f"{symbol}: an account with live orders has a position")
     require(traders == len(holders), f"{symbol}: each account that has traded waits for its turn")
-    require(not holders or book.last_trade != NONE, f"{symbol}: positions come from trades")
+    require(not holders or book.has_traded, f"{symbol}: positions come from trades")
     require(price is not None or net == 0, f"{symbol}: the positions add up to zero")
     require(open_interest == contract.open_interest, f"{symbol}: the open interest is the sum of the long positions")
     require(contract.collateral == contract.owed(), f"{symbol}: the collateral is what the positions are owed")

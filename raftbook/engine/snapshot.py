@@ -147,6 +147,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         _limits_of(state),
         plain(state.adjustments.records, level) or None,
         [packed for packed in state.catalog.stored.values() if isinstance(packed, bytes)] or None,
+        [[trade_id, *previous] for trade_id, previous in state.adjustments.previous_trades.items()] or None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -180,9 +181,16 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: 
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
     venue = _venue_of(state, book, turn, _unfinished_of(state, book))
-    if venue is None and not any(later):
+    first_ids: list[PlainValue] = [book.trail_of(stop).first_trade_id(stop) for stop in stops if stop.is_trailing]
+    for_corrections: list[PlainValue] = [
+        book.standing.packed(book.phase) or None,
+        first_ids if any(first_ids) else None,
+        book.has_broken_trades or None,
+        book.new_stops is not None or None,
+    ]
+    if venue is None and not any(later) and not any(for_corrections):
         later = [None, None, None]
-    return write_row(BookRow, [*values, *later, venue], level)
+    return write_row(BookRow, [*values, *later, venue, *for_corrections], level)
 
 
 def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
@@ -325,6 +333,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _restore_nodes(state, row)
     _restore_limits(state, row.account_limits)
     _restore_adjustments(state, row.adjustments)
+    state.adjustments.previous_trades = {own: (other, price) for own, other, price in row.previous_trades or []}
 
     money = row.money
     own_fees = {} if money is None else _restore_accounts(state, money)
@@ -542,6 +551,9 @@ def _restore_book(
     book.recorder.is_on = False  # No entry adds these orders.
     waiting = _restore_waiting(book, read_orders, row)
     book.recorder.is_on = True
+    book.standing.restore(row.standing or b"")
+    book.has_broken_trades = bool(row.has_broken_trades)
+    book.new_stops = {} if row.are_stops_paused else None
     if row.venue is not None:
         _restore_venue(state, book, row.venue)
     return waiting
@@ -638,6 +650,7 @@ def _restore_stops(book: OrderBook, stops: list[Order], row: BookRow) -> None:
     if [order_id for order_id, _ in listed] != [stop.order_id for stop in stops if stop.is_trailing]:
         raise ValueError("snapshot: the best prices are not those of the stops that trail")
     best_prices = dict(listed)
+    first_ids = dict(zip(best_prices, row.first_trade_ids or [0] * len(listed), strict=True))
     for stop in stops:
         let_others_run()
         if not row_of(stop.order_type).is_stop or stop.status != UNTRIGGERED:
@@ -645,7 +658,7 @@ def _restore_stops(book: OrderBook, stops: list[Order], row: BookRow) -> None:
         if stop.is_trailing:
             book.last_arrival += 1
             stop.arrival = book.last_arrival
-            book.trail_of(stop).add(stop, best_prices[stop.order_id])
+            book.trail_of(stop).add(stop, best_prices[stop.order_id], first_ids[stop.order_id])
         else:
             await_trigger(stop, book)
 

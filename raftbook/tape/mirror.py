@@ -7,12 +7,16 @@ trading book. In an uncross, each shown order must be first in line, and accept 
 
 The mirror believes what depends on hidden orders or on money: cancels, and the price of an auction.
 
-A book that has ended can get only sequences and results. So a mirror need not have it. It then checks that such records
-fit each other, but not that they continue the book, nor that its symbol is never listed again.
+A broken trade, and the last price after it, must fit the trades that the mirror has. But corrections were private below
+feature level 7, and no tape tells the level. So it is sure that a trade stands only if it saw a broken trade before it.
+
+A book that has ended can get only sequences, results and broken trades. So a mirror need not have it. It then checks
+that such records fit each other, but not that they continue the book, nor that its symbol is never listed again.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.exchange import Exchange
@@ -52,7 +56,7 @@ from raftbook.vocabulary.codes import (
     SELL,
     TRADING,
 )
-from raftbook.vocabulary.event_bytes import decode_events, decode_plain, encode_event, encode_plain
+from raftbook.vocabulary.event_bytes import decode_events, decode_plain, decode_trade, encode_event, encode_plain
 from raftbook.vocabulary.events import (
     AuctionEvent,
     FeesEvent,
@@ -61,9 +65,10 @@ from raftbook.vocabulary.events import (
     ScheduleEvent,
     SettlementEvent,
     Trade,
+    TradeBroken,
     place_of,
 )
-from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.records import AdjustmentRecord, Instrument
 from raftbook.vocabulary.types import (
     ARCHIVE_LEVEL,
     MAX_DECIMALS,
@@ -71,6 +76,7 @@ from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
     SYMBOL_PATTERN,
     TAPE_LEVEL,
+    AdjustmentType,
     EventKind,
 )
 
@@ -127,6 +133,7 @@ class Mirror:
         "_ended_at_first",
         "_request",
         "_shown",
+        "_sure_after",
         "_writer",
         "began_live",
         "exchange",
@@ -142,6 +149,8 @@ class Mirror:
         """How many instruments were ever listed."""
         self._ended: dict[str, OrderBook] = {}
         """The books that were no longer live before the entry at work, in the order of their ends."""
+        self._sure_after = MAX_INTEGER
+        """The tape tells the correction of every trade after this id."""
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
@@ -270,7 +279,7 @@ class Mirror:
             event = _event_of(bytes(record.event)) if isinstance(record, Copied) else None
             if isinstance(event, InstrumentEvent):
                 listed.add(event.symbol)
-            if isinstance(event, SettlementEvent) and not (
+            if isinstance(event, SettlementEvent | TradeBroken) and not (
                 event.symbol in listed or event.symbol in self.exchange.books
             ):
                 _require(results.get(event.symbol, 0) < (event.sequence or 0), "the sequence of a book goes back")
@@ -379,10 +388,12 @@ class Mirror:
 
     def _copy(self, raw: bytes) -> None:
         event = _event_of(raw)
-        if not isinstance(event, InstrumentEvent | FeesEvent | AuctionEvent | SettlementEvent | ScheduleEvent):
+        if not isinstance(
+            event, InstrumentEvent | FeesEvent | AuctionEvent | SettlementEvent | ScheduleEvent | TradeBroken
+        ):
             raise UnreadableTapeError(f"the tape has an event of the kind {event.kind.label}")
-        is_result = isinstance(event, SettlementEvent)
-        _require(is_result or event.symbol not in self._ended, "an event changes a book that has ended")
+        may_follow_end = isinstance(event, SettlementEvent | TradeBroken)
+        _require(may_follow_end or event.symbol not in self._ended, "an event changes a book that has ended")
         may_list = event.kind is EventKind.INSTRUMENT_ADDED or event.symbol in self.exchange.books
         if isinstance(event, InstrumentEvent) and event.kind is not EventKind.STATUS_CHANGED and may_list:
             self._list(event.instrument)
@@ -401,6 +412,35 @@ class Mirror:
             book.indication = Indication(event.price, event.quantity, event.imbalance_quantity, event.imbalance_side)
         elif isinstance(event, SettlementEvent) and book.listing.contract is not None:
             book.listing.contract.settlement_price = event.price
+        elif isinstance(event, TradeBroken):
+            self._break(book, event)
+
+    def _break(self, book: OrderBook, event: TradeBroken) -> None:
+        adjustments, trade_id, last_id = self.exchange.adjustments, event.trade_id, event.last_trade_id
+        newest_id: int = self._writer.last_trade_id
+        prices = book.standing.prices(book.phase)  # They have the trades of this entry too.
+        stands = 0 < trade_id <= newest_id and adjustments.of_trade(trade_id) is None
+        _require(stands, f"trade {trade_id} is taken back twice, or has not happened")
+        fits = prices.get(trade_id, event.price) == event.price and _may_have(
+            book, trade_id, event.price, event.quantity
+        )
+        _require(fits, f"trade {trade_id} is taken back with other terms than it had")
+        record = AdjustmentRecord(len(adjustments.records) + 1, AdjustmentType.TRADE, event.timestamp)
+        adjustments.add(record._replace(symbol=book.symbol, trade_id=trade_id))
+        book.standing.remove(trade_id, book.phase)
+        price = NONE if event.last_price is None else event.last_price
+        if last_id is None:
+            fits = event.last_price is None or event.last_price == book.last_price
+        else:
+            stands = 0 < last_id <= newest_id and adjustments.of_trade(last_id) is None
+            fits = stands and prices.get(last_id, price) == price and _may_have(book, last_id, price, None)
+        own_id: int = book.standing.last_id
+        _require(
+            fits and (own_id <= self._sure_after or own_id == last_id),
+            f"the last price of {book.symbol} is not that of the last trade that stands",
+        )
+        book.last_trade, book.has_broken_trades = price, True
+        self._sure_after = min(self._sure_after, newest_id)
 
     def _list(self, instrument: Instrument) -> OrderBook:
         """Add or change an instrument. Its book matches without its limits and its money."""
@@ -416,6 +456,14 @@ class Mirror:
         if instrument.is_contract and not listing.is_contract:
             listing.is_contract, listing.contract = True, Contract(instrument, 0)
         return exchange.books[symbol]
+
+
+def _may_have(book: OrderBook, trade_id: int, price: int, quantity: int | None) -> bool:
+    """Whether such a trade fits those that the book keeps. O(log trades)."""
+    place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
+    if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:
+        return trade.price == price and (quantity is None or quantity == trade.quantity)
+    return place in (0, len(book.trades)) and 0 <= price <= MAX_INTEGER
 
 
 def _event_of(raw: bytes) -> Event:

@@ -545,6 +545,10 @@ class CorrectTrade(NamedTuple):
     taker_order_id: OrderId | None = None
     taker_client_order_id: ClientOrderId | None = None
     taker_fee: Annotated[Number, _OF_TRADE] | None = None
+    previous_trade_id: Annotated[OrderId, Added(7)] | None = None
+    previous_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
+    latest_trade_id: Annotated[OrderId, Added(7)] | None = None
+    latest_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
 
 
 class CorrectSettlement(NamedTuple):
@@ -710,7 +714,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
     SetLimits: {9: 1, 10: 6},
-    CorrectTrade: {3: 1, len(CorrectTrade._fields): 1},
+    CorrectTrade: {3: 1, 17: 1, len(CorrectTrade._fields): 7},
     AddNode: {6: 1, 7: SIGNING_LEVEL},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.

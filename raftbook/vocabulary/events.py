@@ -430,6 +430,25 @@ class FillCorrection(Struct, frozen=True, array_like=True, gc=False):
     is_maker: bool = False
 
 
+class TradeBroken(Struct, frozen=True, array_like=True, gc=False):
+    """A trade was taken back. The event is public, and names no account.
+
+    `last_price` is the instrument's last price from now on: that of `last_trade_id`, the last trade that stands. The
+    event has neither if no trade is known to stand.
+    """
+
+    kind: EventKind
+    symbol: Symbol
+    sequence: Index
+    log_index: Index
+    timestamp: Time
+    trade_id: OrderId
+    price: Price
+    quantity: Quantity
+    last_price: Price | None
+    last_trade_id: OrderId | None
+
+
 class MovementEvent(Struct, frozen=True, array_like=True, gc=False):
     """An adjustment gave the account `amount` of the asset, or took it if that is negative. It is profit or loss.
 
@@ -552,6 +571,7 @@ Event = (
     | AdjustmentEvent
     | FillCorrection
     | MovementEvent
+    | TradeBroken
 )
 
 
@@ -610,6 +630,7 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     Rejection,  # adjustment_rejected
     FillCorrection,
     MovementEvent,  # money_moved
+    TradeBroken,
 )
 """By the number of the event's kind."""
 

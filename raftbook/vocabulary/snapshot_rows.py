@@ -296,7 +296,8 @@ class BookRow(_Row):
 
     `inactive` has the exits that have not started, by order id.
     `due_lists` has the ids of the lists whose entries are filled, in that sequence. `best_prices` has the order id and
-    the best last trade of each stop that trails, in the order of `stops`.
+    the best last trade of each stop that trails, in the order of `stops`. `first_trade_ids` has the trade from which
+    each of them trails. `standing` are the bytes of engine/state/standing_trades.py.
     """
 
     instrument: InstrumentRow
@@ -312,6 +313,10 @@ class BookRow(_Row):
     due_lists: Annotated[list[Positive], Added(4)] | None = None
     best_prices: Annotated[list[tuple[Positive, Natural]], Added(4)] | None = None
     venue: Annotated[VenueRow, Added(4)] | None = None
+    standing: Annotated[bytes, Added(7)] | None = None
+    first_trade_ids: Annotated[list[Natural], Added(7)] | None = None
+    has_broken_trades: Annotated[bool, Added(7)] | None = None
+    are_stops_paused: Annotated[bool, Added(7)] | None = None
 
 
 class ArchivedRow(_Row):
@@ -332,6 +337,8 @@ class ArchivedRow(_Row):
     is_ruled_out: bool
     correctable_until: Natural | None
     priced_trades: list[tuple[Positive, Positive, Positive]]
+    standing: bytes
+    has_broken_trades: bool
 
 
 decode_archived: Final = msgpack.Decoder(ArchivedRow).decode
@@ -432,6 +439,7 @@ class ExchangeRow(_Row):
     `sessions` is the last session id, and a SessionRow for each session by id. It is left out if there never was one.
     `adjustments` has an AdjustmentRow for each, by id. It is left out if there are none.
     `archive` has the bytes of each ArchivedRow, by place, and is left out without any. `books` fill the other places.
+    `previous_trades` has the ids of trades that were taken back, each with the id and price of the trade before it.
     """
 
     version: int
@@ -452,6 +460,7 @@ class ExchangeRow(_Row):
     account_limits: Annotated[LimitsRow, Added(6)] | None = None
     adjustments: Annotated[list[Any], Added(6)] | None = None
     archive: Annotated[list[Any], Added(7)] | None = None
+    previous_trades: Annotated[list[tuple[Positive, Positive, Natural]], Added(7)] | None = None
 
 
 class TradesRow(_Row):

@@ -97,6 +97,9 @@ NEWEST_LEVEL: Final = 7
 ARCHIVE_LEVEL: Final = 7
 """From this feature level on, ended instruments are archived."""
 
+BROKEN_TRADES_LEVEL: Final = 7
+"""From this feature level on, a trade that was taken back is public, and sets no price."""
+
 TRANSFER_LIMIT_LEVEL: Final = 4
 """From this feature level on, all accounts share one limit on the references of transfers that are remembered."""
 
@@ -546,6 +549,7 @@ class EventKind(_LabelledEnum):
     ADJUSTMENT_REJECTED = codes.ADJUSTMENT_REJECTED
     FILL_CORRECTED = codes.FILL_CORRECTED
     MONEY_MOVED = codes.MONEY_MOVED
+    TRADE_BROKEN = codes.TRADE_BROKEN
 
 
 class Reason(StrEnum):

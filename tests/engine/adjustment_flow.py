@@ -49,7 +49,7 @@ OF_ADJUSTMENTS: Final = (
 )
 """What such a flow must lead to, as `side_by_side.names_of` calls it."""
 _ODD_TERMS: Final = (
-    *({name: None} for name in CorrectTrade._fields[3:]),
+    *({name: None} for name in CorrectTrade._fields[3:17]),
     *({"trade_price": Number(mantissa, 7)} for mantissa in (1, -(10**7), MAX_INTEGER)),
     *({"trade_quantity": Number(mantissa, decimals)} for mantissa, decimals in ((1, 9), (2**62, 0), (2**40, 0))),
     *({"taker_fee": Number(1, 9)}, {"maker_account": "nobody"}, {"trade_id": MAX_INTEGER}, {"symbol": "ACME"}),

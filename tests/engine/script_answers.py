@@ -42,6 +42,7 @@ from raftbook.engine import (
     Side,
     Ticked,
     Trade,
+    TradeBroken,
     TransferEvent,
 )
 from raftbook.vocabulary.commands import TAIL
@@ -87,7 +88,7 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words += ["duplicate"] if event.duplicate else []
             words.append(event.reason.value + (f": {event.detail}" if event.detail else ""))
             words += [f"[{render_order(exchange, event.order)}]"] if event.order else []
-        case ScheduleEvent() | SettlementEvent() | PositionEvent():
+        case ScheduleEvent() | SettlementEvent() | PositionEvent() | TradeBroken():
             words += _words_of_venue(exchange, event)
         case MassCanceled() | BookCleared():
             words.append(str(event.canceled_count))
@@ -118,13 +119,20 @@ def render_event(exchange: Exchange, event: Event) -> str:
     return " ".join(words)
 
 
-def _words_of_venue(exchange: Exchange, event: ScheduleEvent | SettlementEvent | PositionEvent) -> list[str]:
+def _words_of_venue(
+    exchange: Exchange, event: ScheduleEvent | SettlementEvent | PositionEvent | TradeBroken
+) -> list[str]:
     words, symbol = [], event.symbol
     match event:
         case ScheduleEvent():
             words += [name for name, value in event.schedule._asdict().items() if value is not None] or ["removed"]
         case SettlementEvent():
             words += ["duplicate"] * event.duplicate + [f"at {_price(exchange, symbol, event.price)}"]
+        case TradeBroken():
+            terms = f"{_quantity(exchange, symbol, event.quantity)} @ {_price(exchange, symbol, event.price)}"
+            last = "none" if event.last_price is None else _price(exchange, symbol, event.last_price)
+            words.append(f"{event.trade_id}: {terms}, last price {last}")
+            words += [f"of trade {event.last_trade_id}"] if event.last_trade_id else []
         case PositionEvent():
             words.append(f"{event.account} {_amount(event.quantity)} {symbol} at {_amount(event.price)}:")
             words.append(f"{_amount(event.amount)} {event.asset}, profit {_amount(event.profit)}")

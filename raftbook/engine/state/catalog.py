@@ -151,7 +151,7 @@ class Catalog:
         self.stored[instrument.symbol] = packed
         self._index(instrument)
         self._index_pair(instrument, row.place)
-        if row.last_price is not None:
+        if row.last_price is not None or row.has_broken_trades:
             self._index_market(instrument, row.place)
         if instrument.quote_asset is not None and instrument.fee_account is not None:
             # Unpacking would open these balances, but a read must change nothing.
@@ -207,7 +207,7 @@ class Catalog:
         """A live book becomes an ended one."""
         del self.live[book.symbol]
         self._registry.forget_symbol(book.symbol)
-        if book.last_trade != NONE:
+        if book.has_traded:
             self._index_market(book.instrument, book.place)
         self.keep(book, kept_until)
 
@@ -233,6 +233,8 @@ class Catalog:
         book.archived = row
         book.phase, book.sequence = ENDED, row.sequence
         book.last_trade = NONE if row.last_price is None else row.last_price
+        book.standing.restore(row.standing)
+        book.has_broken_trades = row.has_broken_trades
         if row.schedule is not None:
             book.calendar = Calendar(row.schedule, 0)  # It takes no more steps, so its time does not matter.
         settlement, contract = book.listing.settlement, book.listing.contract

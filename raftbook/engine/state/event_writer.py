@@ -46,7 +46,7 @@ from raftbook.vocabulary.event_bytes import (
 from raftbook.vocabulary.events import EVENT_CLASSES, Trade, place_of
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
 from raftbook.vocabulary.layouts import layout_of
-from raftbook.vocabulary.types import VENUE_LEVEL, EventKind, Number, Reason, Side
+from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, VENUE_LEVEL, EventKind, Number, Reason, Side
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -413,6 +413,9 @@ class EventWriter:
         out = self._out
         first: i64 = len(out)
         self.last_trade_id += 1
+        if self.level.number >= BROKEN_TRADES_LEVEL:
+            book.standing.add(self.last_trade_id, price)
+            book.new_stops = None
         self.event_count += 1
         self._order_told = None
         settlement = book.listing.settlement

@@ -30,6 +30,7 @@ from raftbook.engine.instrument.listing import Listing
 from raftbook.engine.state.level_tree import LevelTree
 from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.state.recorder import ChangeRecorder
+from raftbook.engine.state.standing_trades import StandingTrades
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.trail import Trail
 from raftbook.vocabulary.codes import ABOVE, BUY, CLOSED, ENDED, INACTIVE, NONE, OPEN, SELL, TRADING, or_none
@@ -189,6 +190,9 @@ class OrderBook:
     `sequence` up to which it is true. `last_arrival` counts the stops that came to wait. `trades` holds the latest
     trades as events have them. `recorder` has the changes of bids and asks in the entry at work.
 
+    From feature level 7 on, the last trade is the last of those that are `standing`. After a correction, the stops that
+    were waiting are paused until the next trade. Meanwhile `new_stops` has those that have just come, by order id.
+
     `inactive` has the exits of lists that have not started, by order id. `due_lists` has those of their lists whose
     entries are filled, by list id and in that sequence.
 
@@ -209,6 +213,7 @@ class OrderBook:
         "due_lists",
         "first_sequence",
         "halt",
+        "has_broken_trades",
         "highest_trade",
         "inactive",
         "indicated_sequence",
@@ -218,11 +223,13 @@ class OrderBook:
         "last_trade",
         "listing",
         "lowest_trade",
+        "new_stops",
         "phase",
         "place",
         "recorder",
         "sell_trail",
         "sequence",
+        "standing",
         "stops_above",
         "stops_below",
         "symbol",
@@ -249,6 +256,9 @@ class OrderBook:
         self.trades_before: i64 = 0
         """How many of `trades` are older than that event."""
         self.last_trade: i64 = NONE
+        self.standing = StandingTrades()
+        self.has_broken_trades = False
+        self.new_stops: dict[int, Order] | None = None
         # The price band for the order at work.
         self.lowest_trade: i64 = 0
         self.highest_trade: i64 = MAX_INTEGER
@@ -278,8 +288,13 @@ class OrderBook:
 
     @property
     def last_price(self) -> int | None:
-        """The last trade's, None before the first."""
+        """The last trade's, None if no trade stands."""
         return or_none(self.last_trade)
+
+    @property
+    def has_traded(self) -> bool:
+        """Trades that were taken back count too."""
+        return self.last_trade != NONE or self.has_broken_trades
 
     @property
     def is_empty(self) -> bool:
@@ -301,7 +316,7 @@ class OrderBook:
     @property
     def has_dropped_trades(self) -> bool:
         """Whether it has traded, but has lost its `trades` when it was archived."""
-        return self.archived is not None and self.last_trade != NONE
+        return self.archived is not None and self.has_traded
 
     @property
     def has_stops(self) -> bool:
@@ -389,3 +404,5 @@ class OrderBook:
             self.trail_of(order).remove(order)
         else:
             self.stops_of(order).remove(order)
+            if self.new_stops is not None:
+                self.new_stops.pop(order.order_id, None)

@@ -179,10 +179,12 @@ class Funds:
 class Adjustments:
     """`records` has every correction and dividend, by id. None is forgotten, so none can happen twice."""
 
-    __slots__ = ("_correctable", "_latest", "_of_trades", "records")
+    __slots__ = ("_correctable", "_latest", "_of_trades", "previous_trades", "records")
 
     def __init__(self) -> None:
         self.records: list[AdjustmentRecord] = []
+        self.previous_trades: dict[int, tuple[int, int]] = {}
+        """By the id of a trade that was taken back: the id and price of its instrument's trade before it."""
         self._of_trades: dict[int, AdjustmentRecord] = {}
         self._latest: dict[tuple[str | None, ...], AdjustmentRecord] = {}
         self._correctable: deque[Contract] = deque()

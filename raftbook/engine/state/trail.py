@@ -48,7 +48,17 @@ class _Group:
 class Trail:
     """`queue` has all its stops. They hold their money there, like all orders that wait."""
 
-    __slots__ = ("_by_best", "_group_of", "_highest_limit", "_limits", "_lowest_best", "_sign", "_tick_size", "queue")
+    __slots__ = (
+        "_by_best",
+        "_first_ids",
+        "_group_of",
+        "_highest_limit",
+        "_limits",
+        "_lowest_best",
+        "_sign",
+        "_tick_size",
+        "queue",
+    )
 
     def __init__(self, side: int, tick_size: int) -> None:
         self.queue = PriceLevel(NONE, 1, ChangeRecorder())
@@ -56,6 +66,7 @@ class Trail:
         self._tick_size = tick_size
         self._group_of: dict[int, _Group] = {}
         """By order id."""
+        self._first_ids: dict[int, int] = {}
         self._by_best = SortedDict()
         self._limits = SortedList()
         """(limit, best) of each group."""
@@ -69,8 +80,17 @@ class Trail:
         """It may be a price that no trade can have."""
         return self._limit(self._group_of[stop.order_id].best, _percent(stop)) * self._sign
 
-    def add(self, stop: Order, best_price: int) -> None:
+    def first_trade_id(self, stop: Order) -> int:
+        """The trade from which it trails. 0 if that was before feature level 7."""
+        return self._first_ids[stop.order_id]
+
+    def stops_at(self, best_price: int) -> list[Order]:
+        group: _Group | None = self._by_best.get(best_price * self._sign)
+        return [] if group is None else list(group.stops.values())
+
+    def add(self, stop: Order, best_price: int, first_trade_id: int = 0) -> None:
         """O(log stops)."""
+        self._first_ids[stop.order_id] = first_trade_id
         best = best_price * self._sign
         group: _Group | None = self._by_best.get(best)
         if group is None:
@@ -84,6 +104,7 @@ class Trail:
     def remove(self, stop: Order) -> None:
         """O(log stops), amortized."""
         self.queue.remove(stop)
+        del self._first_ids[stop.order_id]
         group = self._group_of.pop(stop.order_id)
         self._take_out(group)
         del group.stops[stop.arrival]

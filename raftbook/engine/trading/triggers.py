@@ -41,6 +41,8 @@ def await_trigger(stop: Order, book: OrderBook) -> None:
     book.last_arrival += 1
     stop.arrival = book.last_arrival
     book.stops_of(stop).add_at(max(0, stop.stop_price), stop)
+    if book.new_stops is not None:
+        book.new_stops[stop.order_id] = stop
 
 
 def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
@@ -112,6 +114,8 @@ class DueOrders:
             self.waiting.append(book.due_lists.popitem(last=False)[1])
         if book.last_trade != NONE:
             self._take_elected(book.last_trade)
+        if book.new_stops is not None:
+            book.new_stops.clear()
 
     def takes_another(self) -> bool:
         """Called for each stop or list that is due. Only the queue of level5.py can be full."""
@@ -134,10 +138,12 @@ class DueOrders:
         if starting:
             for stop in sorted(starting, key=attrgetter("arrival")):
                 stop.set_trailing_since(writer.time)
-                book.trail_of(stop).add(stop, last_price)
+                book.trail_of(stop).add(stop, last_price, book.standing.last_id)
                 writer.order_event(ORDER_RESTATED, book, stop, Reason.TRAILING, NONE)
                 writer.note_long_work()
         for trail in (book.buy_trail, book.sell_trail):
+            if book.new_stops is not None:
+                break
             trail.follow(last_price)
             while (reached := trail.reached(last_price)) is not None and self.takes_another():
                 elected.append((_turn(reached, trail.trigger_price(reached), last_price), reached))
@@ -149,6 +155,13 @@ class DueOrders:
 
     def _take_reached(self, stops: Ladder, last_price: int) -> list[Order]:
         reached: list[Order] = []
+        if self.book.new_stops is not None:  # The others are paused.
+            for new in self.book.new_stops.values():
+                level = new.level
+                if level is not None and self.book.stops_of(new) is stops and level.rank <= last_price * stops.sign:
+                    stops.remove(new)
+                    reached.append(new)
+            return reached
         while (stop := first_reached(stops, last_price)) is not None and self.takes_another():
             stops.remove(stop)
             reached.append(stop)

@@ -35,6 +35,7 @@ from raftbook.vocabulary.events import (
     SettlementEvent,
     Ticked,
     Trade,
+    TradeBroken,
     TransferEvent,
 )
 from raftbook.vocabulary.records import Instrument
@@ -46,6 +47,7 @@ _MAKER: Final = {f"maker_{name}": None for name in _PRIVATE}
 _TAKER: Final = {f"taker_{name}": None for name in _PRIVATE}
 _PUBLIC: Final = (
     Trade,
+    TradeBroken,
     InstrumentEvent,
     AuctionEvent,
     ScheduleEvent,

@@ -8,6 +8,7 @@ from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.questions import Find, FindExtent, Page
 from raftbook.serving.desk.order_pasts import PATIENCE_S
+from raftbook.serving.desk.other_trades import add_other_trades
 from raftbook.serving.desk.service import Service
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.event_bytes import decode_trade
@@ -21,6 +22,10 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
         ProblemError: there is no such trade, or the limits of the history have removed it.
         NotReadyError: this node cannot tell, but another one may.
     """
+    return await add_other_trades(service, await _with_own_terms(service, command))
+
+
+async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTrade:
     trade_id = command.trade_id
     if not service.has_joined:
         await service.wait_joined(timeout_s=PATIENCE_S)

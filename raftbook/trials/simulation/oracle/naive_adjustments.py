@@ -10,6 +10,7 @@ from fractions import Fraction
 from math import floor
 from typing import Any, NamedTuple
 
+from raftbook.trials.simulation.oracle.naive_broken_trades import OF_OTHER_TRADES, break_trade, other_trades
 from raftbook.trials.simulation.oracle.naive_contracts import NaiveContract, capped, width_of
 from raftbook.trials.simulation.oracle.naive_matching import set_status
 from raftbook.trials.simulation.oracle.naive_money import NS_PER_30_DAYS, FundedRecords
@@ -45,6 +46,7 @@ class NaiveAdjustments:
         self._exchange, self._money = exchange, exchange.money
         self.records: list[AdjustmentRecord] = []
         self.ruled_out: list[str] = []
+        self._previous_trades: dict[int, tuple[int, int] | None] = {}
 
     # Settling, and questions.
 
@@ -145,12 +147,13 @@ class NaiveAdjustments:
             return
         exchange, terms = self._exchange, command._asdict()
         book = exchange.books.get(command.symbol or "")
-        has_traded = book is not None and book.last_price is not None and command.trade_id <= exchange.trade_count
+        has_traded = book is not None and book.has_traded and command.trade_id <= exchange.trade_count
         refuse_unless(has_traded and command.trade_log_index is not None, Reason.UNKNOWN_TRADE)
         assert book is not None
         instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
         refuse_unless(contract is None or contract.settled_at is None, Reason.ALREADY_SETTLED)
         price, quantity = self._units_of(book, command)
+        previous, latest = other_trades(exchange, book, command)
         told = (
             Number(price + instrument.floor, instrument.price_decimals),
             Number(quantity, instrument.quantity_decimals),
@@ -176,6 +179,9 @@ class NaiveAdjustments:
             party = [terms[f"{role}_{name}"] for name in ("account", "order_id", "client_order_id")]
             fields = (record.adjustment_id, command.symbol, command.trade_id, *party, sides[role], *told)
             exchange.tell(FillCorrection, EventKind.FILL_CORRECTED, *fields, command.explanation, role == "maker")
+        self._previous_trades[command.trade_id] = previous
+        if exchange.feature_level >= 7:
+            break_trade(exchange, book, (command.trade_id, price, quantity), latest, self._previous_trades)
         self._tell_movements(record, movements)
 
     def _units_of(self, book: NaiveBook, command: CorrectTrade) -> tuple[int, int]:
@@ -184,7 +190,7 @@ class NaiveAdjustments:
         lacking = {name for name, value in command._asdict().items() if value is None} - {"not_after", "auction"}
         may_lack: list[set[str]] = [] if instrument.quote_asset is None else [set()]
         may_lack += [{"maker_fee", "taker_fee"}] if contract is None else []
-        refuse_unless(lacking in may_lack, Reason.UNKNOWN_TRADE)
+        refuse_unless(lacking - OF_OTHER_TRADES in may_lack, Reason.UNKNOWN_TRADE)
         assert command.trade_price is not None
         assert command.trade_quantity is not None
         price = in_units(command.trade_price, instrument.price_decimals, Reason.UNKNOWN_TRADE) - instrument.floor

@@ -103,9 +103,9 @@ class NaiveContract:
 
     def told_position(self, account: str, last_price: int | None) -> PositionRecord:
         price = last_price if self.settled_at is None else self.settled_at
-        assert price is not None
         position, paid = self.positions[account], self.paid[account]
-        value = self.stake(price, abs(position), buys=position > 0)
+        at_cost = max(0, paid) if position else 0
+        value = at_cost if price is None else self.stake(price, abs(position), buys=position > 0)
         amounts = (Number(amount, self.decimals) for amount in (paid, value, capped(value - paid)))
         quantity = Number(position, self.instrument.quantity_decimals)
         return PositionRecord(account, self.instrument.symbol, quantity, *amounts)

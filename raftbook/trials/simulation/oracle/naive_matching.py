@@ -25,6 +25,7 @@ def start(records: NaiveRecords, orders: list[NaiveOrder]) -> None:
     for order in sorted(orders, key=lambda order: order.status is OrderStatus.OPEN):
         if order.status is OrderStatus.UNTRIGGERED:
             records.note_arrival(order)
+            order.is_paused = False
             records.book_of(order).untriggered.append(order)
         elif order.status is OrderStatus.OPEN:
             arrive(records, order)
@@ -299,7 +300,7 @@ def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
 def _is_due(book: NaiveBook, stop: NaiveOrder) -> bool:
     """Whether the last trade triggers the stop, or lets it start to trail."""
     last = book.last_price
-    if last is None:
+    if last is None or stop.is_paused:
         return False
     if stop.trailing_since is None:
         return stop.stop_price is None or stop.is_reached(last)
@@ -335,10 +336,11 @@ def _triggered(records: NaiveRecords, book: NaiveBook, places: int) -> tuple[lis
     for stop in sorted(reached, key=attrgetter("arrival")):
         if stop.trailing:
             stop.trailing_since, stop.best = records.time, last
+            stop.trails_from = book.standing[-1][0] if book.standing else 0
             records.tell_order(EventKind.ORDER_RESTATED, stop, Reason.TRAILING)
     passed: list[NaiveOrder] = []
     for stop in book.untriggered:
-        if stop.trailing_since is not None:
+        if stop.trailing_since is not None and not stop.is_paused:
             stop.best = min(stop.best, last) if stop.buys else max(stop.best, last)
             if _is_due(book, stop):
                 passed.append(stop)

@@ -29,6 +29,7 @@ from raftbook.vocabulary.events import (
     ScheduleEvent,
     SettlementEvent,
     Trade,
+    TradeBroken,
 )
 from raftbook.vocabulary.records import NO_SCHEDULE, AccountRecord, Instrument, Schedule
 from raftbook.vocabulary.types import (
@@ -101,7 +102,7 @@ class NaiveOrder:
     (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
     `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
     holds when it arrives. `shown` is what the tape has told of it. `ends_with` is the reason of a mass cancel that had
-    no budget left for it.
+    no budget left for it. A stop `trails_from` the id of a trade, and `is_paused` from a correction to the next trade.
     """
 
     order_id: int
@@ -123,6 +124,8 @@ class NaiveOrder:
     list_type: ListType | None = None
     trailing_since: int | None = None
     best: int = 0
+    trails_from: int = 0
+    is_paused: bool = False
     runs_out: Reason | None = None
     costs: int = 0
     shown: int = 0
@@ -251,6 +254,9 @@ class NaiveBook:
     status: TradingStatus = TradingStatus.TRADING
     sequence: int = 0
     last_price: int | None = None
+    has_traded: bool = False
+    standing: list[tuple[int, int]] = field(default_factory=list)
+    """The id and price of the standing trades that it knows."""
     told: Indication = NO_INDICATION
     resting: list[NaiveOrder] = field(default_factory=list)
     untriggered: list[NaiveOrder] = field(default_factory=list)
@@ -465,7 +471,12 @@ class NaiveRecords(ABC):
 
     def trade(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int, *, auction: bool = False) -> None:
         """Both trade, and the last trade's price is this one."""
-        self.book_of(taker).last_price = price
+        book = self.book_of(taker)
+        book.last_price, book.has_traded = price, True
+        if self.feature_level >= 7:
+            book.standing = [*book.standing, (self.trade_count + 1, price)][-1_000:]
+        for stop in book.untriggered:
+            stop.is_paused = False
         maker.take(quantity, price)
         taker.take(quantity, price)
         for order in (maker, taker):
@@ -522,7 +533,7 @@ class NaiveRecords(ABC):
             self.touched.add(symbol)
         told = event(kind, symbol, sequence, self.log_index, self.time, *fields, **more)
         self.add_event(told)
-        is_public = isinstance(told, InstrumentEvent | AuctionEvent | ScheduleEvent | SettlementEvent)
+        is_public = isinstance(told, InstrumentEvent | AuctionEvent | ScheduleEvent | SettlementEvent | TradeBroken)
         if isinstance(told, Trade):
             self.add_record(traded(told, [*self.books].index(told.symbol)))
         elif sequence is not None and (is_public or (isinstance(told, FeesEvent) and told.account is None)):

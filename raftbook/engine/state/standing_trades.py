@@ -1,0 +1,67 @@
+# Compiled with mypyc.
+"""The latest trades of a book that were not taken back. A correction finds the last price in them.
+
+Unlike `OrderBook.trades`, they belong to the exchange's own snapshot, and plain calls keep them too.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import TYPE_CHECKING, Final, final
+
+from librt.strings import BytesWriter, write_i64_le
+
+from raftbook.vocabulary.codes import ENDED
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
+
+PricedTrade = tuple[int, int]
+"""The id of a trade, and its price."""
+
+_TRADE: Final = Struct("<qq")
+_TRADE_BYTES: Final = 16
+_KEPT_BYTES: Final = 1_000 * _TRADE_BYTES
+_KEPT_AFTER_END_BYTES: Final = 10 * _TRADE_BYTES
+
+
+@final
+class StandingTrades:
+    """Oldest first, and none is missing after the first. `last_id` is that of the last one, or 0."""
+
+    __slots__ = ("_out", "last_id")
+
+    def __init__(self) -> None:
+        self._out = BytesWriter()
+        self.last_id: i64 = 0
+
+    def add(self, trade_id: i64, price: i64) -> None:
+        """O(1), amortized."""
+        out = self._out
+        write_i64_le(out, trade_id)
+        write_i64_le(out, price)
+        self.last_id = trade_id
+        if len(out) >= 2 * _KEPT_BYTES:
+            self.restore(out.getvalue()[-_KEPT_BYTES:])
+
+    def packed(self, phase: i64) -> bytes:
+        """Those that a book of this status knows. An ended one knows only as many as its archived row keeps."""
+        return self._out.getvalue()[-(_KEPT_AFTER_END_BYTES if phase == ENDED else _KEPT_BYTES) :]
+
+    def restore(self, packed: bytes) -> None:
+        """Raises ValueError."""
+        if len(packed) % _TRADE_BYTES:
+            raise ValueError("snapshot: the standing trades of a book are cut off")
+        self._out.truncate(0)
+        self._out.write(packed)
+        self.last_id = _TRADE.unpack(packed[-_TRADE_BYTES:])[0] if packed else 0
+
+    def prices(self, phase: i64) -> dict[int, int]:
+        """By trade id."""
+        return dict(_TRADE.iter_unpack(self.packed(phase)))
+
+    def remove(self, trade_id: int, phase: i64) -> None:
+        packed, prices = self.packed(phase), self.prices(phase)
+        if trade_id in prices:
+            at = list(prices).index(trade_id) * _TRADE_BYTES
+            self.restore(packed[:at] + packed[at + _TRADE_BYTES :])
