@@ -108,6 +108,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
             return unknown
     if reason == Reason.INSUFFICIENT_FUNDS.value and command.get("from_account") is not None:
         await warn_of_account(client, command["from_account"])
+    if str(report.get("detail")).endswith("set allow_debt"):
+        return "with --allow-debt, these accounts owe what they lack; try it with --dry-run first"
     if reason == Reason.UNKNOWN_ASSET.value and command.get("asset") is not None:
         return await _unknown(client.balances(asset=str(command["asset"])), Reason.UNKNOWN_ASSET)
     if reason == Reason.ASSET_EXISTS.value and not report.get("detail"):

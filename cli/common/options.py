@@ -85,7 +85,6 @@ def group_with(hint: type, name: str, option: Any, default: Any) -> Group:
 _OTHER_NAMES: Final = {
     "order_type": "--type",
     "time_in_force": "--tif",
-    "to_account": "--to",
     "maker_fee": "--maker",
     "taker_fee": "--taker",
     "status": "--then",

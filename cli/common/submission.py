@@ -189,7 +189,7 @@ def _submit_again(command: Json) -> str:
 
     if command["op"] == "add_question":
         return "run the same command again; it is refused if the question was added"
-    if command["op"] in ("correct_trade", "correct_settlement", "correct_question", "pay_dividend"):
+    if command["op"].startswith("correct_") or command["op"] == "pay_dividend":
         return "run the same command again; it is executed only once"
     if not may_be_repeated(command):
         return "check what it has changed before you submit it again"

@@ -14,16 +14,20 @@ if TYPE_CHECKING:
 _WORDS: Final = {
     "trade": "trade {trade_id} taken back: {symbol} {quantity} @ {price}",
     "settlement": "{symbol} settled at {price} instead of {former_price}",
-    "question": "{question} is won by {winner}",
     "dividend": "dividend {reference}: {amount} {paid_asset} for each {asset}, from {from_account}",
+    "payment": "payment {reference}: {amount} {asset} from {from_account} to {to_account}",
 }
 
 
 def adjustment_words(adjustment: Json) -> str:
     kind = adjustment["adjustment_type"]
-    if kind == "question" and "winner" not in adjustment:
-        return f"{adjustment['question']} is void"
-    return _WORDS[kind].format_map(adjustment)
+    if kind == "question":
+        return f"{adjustment['question']} is {_won_by(adjustment) or 'void'}"
+    return _WORDS[kind].format_map(adjustment) if kind in _WORDS else str(kind)  # Later releases may add types.
+
+
+def _won_by(result: Json) -> str | None:
+    return f"won by {' and '.join(result.get('winners', [result['winner']]))}" if "winner" in result else None
 
 
 ADJUSTMENTS: Final = (
@@ -33,6 +37,12 @@ ADJUSTMENTS: Final = (
     Column("reason", "explanation", rank=1, rare=True, wrapped=True),
 )
 _AMOUNTS: Final = (Column("account", "account"), Column("amount", "amount", right=True), Column("asset", "asset"))
+_ORDERS: Final = (
+    *(Column(name, name) for name in ("account", "symbol", "side")),
+    Column("open", "leaves_quantity", right=True),
+    Column("price", "price", right=True),
+    Column("order id", "order_id", right=True, rank=1),
+)
 _ANSWERS: Final = (
     Column("symbol", "symbol"),
     Column("status", "status", rank=1),
@@ -59,7 +69,9 @@ def event_words(event: Json) -> str | None:
         fill = "{client_order_id} of {account}, {side} {quantity} {symbol} @ {price}".format_map(event)
         return f'fill of trade {event["trade_id"]} taken back: {fill}: "{event["explanation"]}"'
     if kind == "money_moved":
-        about = event.get("symbol") or f"{event['reference']} on {event['dividend_asset']}"
+        about = event.get("symbol") or event.get("reference")
+        if event["cause"] == "dividend":
+            about = f"{about} on {event['dividend_asset']}"
         return f"{money_words(event)} ({event['cause'].replace('_', ' ')}, {about})"
     return None
 
@@ -70,6 +82,8 @@ def subject_lines(tried: Json) -> list[str]:
     if "trade" in tried:
         words = "The trade to take back: {buyer} bought {quantity} {symbol} at {price} from {seller}."
         lines.append(words.format_map(tried["trade"]))
+    for asset, amount in tried.get("debts", {}).items():
+        lines.append(f"Accounts would owe {amount} {asset} if their orders fill. The venue risks this amount.")
     return lines
 
 
@@ -79,8 +93,13 @@ def dry_run_view(tried: Json) -> Group:
 
     is_duplicate = tried["outcome"] == "duplicate"
     first = "It was done before, and would change nothing." if is_duplicate else "A dry run: nothing has changed."
-    titles = {"amounts": "each account would get", "shortfalls": "these accounts lack"}
+    titles = {
+        "amounts": "each account would get",
+        "shortfalls": "these accounts would owe" if "debts" in tried else "these accounts lack",
+    }
     tables = [FittingTable(title, _AMOUNTS, tried[name]) for name, title in titles.items() if tried[name]]
+    if tried.get("debtor_orders"):
+        tables.append(FittingTable("their orders stay", _ORDERS, tried["debtor_orders"]))
     return Group(*map(Text, [first, *subject_lines(tried)]), *tables)
 
 
@@ -90,6 +109,6 @@ def questions_view(questions: Sequence[Json]) -> Group:
 
     parts: list[Text | FittingTable] = []
     for one in questions:
-        result = f"won by {one['winner']}" if "winner" in one else one["status"]
+        result = _won_by(one) or one["status"]
         parts += [Text(f"{one['question']}, {result}: {one['title']}"), FittingTable(None, _ANSWERS, one["answers"])]
     return Group(*(parts or [Text("There are no questions; `raftbook question add` adds one.")]))

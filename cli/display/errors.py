@@ -65,6 +65,8 @@ _OTHER_NAMES: Final = {
     "explanation": "--reason",
     "from_account": "--from",
     "answers": "--answer",
+    "winners": "--winner",
+    "to_account": "--to",
     **{field: field.upper() for field in ("trade_id", "paid_asset", "question")},
 }
 _DID_NOT_ANSWER: Final = re.compile(r"^.* did not answer \((.*)\)$", re.DOTALL)

@@ -68,6 +68,7 @@ BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit",
 POSITION_COLUMNS: Final = ("account", "symbol", "quantity", "paid", "value", "profit")
 MONEY_COLUMNS: Final = (
     *("asset", "net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "fees_earned", "shard"),
+    "debts",
 )
 RANKING_COLUMNS: Final = ("rank", "account", "value", "profit", "asset", "without")
 INSTRUMENT_COLUMNS: Final = (

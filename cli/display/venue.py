@@ -41,6 +41,13 @@ MONEY: Final = (
     Column("balances", "balances", right=True),
     Column("collateral", "collateral", right=True, rank=1),
     Column("credit limits", "credit_limits", right=True, rank=4),
+    Column("debts", "debts", right=True, rare=True),
+    Column(
+        "largest debtors",
+        lambda row: _listed(row.get("debtors", ())[:10], "amount", "account"),
+        rare=True,
+        wrapped=True,
+    ),
     Column("in fee accounts", "fee_balances", right=True, rank=3),
     Column("fees earned", lambda row: row["fees_earned"] or "unknown", right=True, rank=2),
     Column("shard", "shard", rare=True),

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Adjustments: corrections of trades and settlements, and dividends (SEMANTICS.md, rules 65 to 68).
+"""Adjustments: corrections of trades and settlements, payments and dividends (SEMANTICS.md, rules 65 to 68).
 
 Nothing is rewritten. Each command leads to a plan: a record, and movements of money. A plan is carried out whole, or
 refused whole. Making a plan changes nothing, so a dry run shows the very plan that the command would have.
@@ -10,15 +10,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.engine.broken_trades import break_trade, other_trades_fit
-from raftbook.engine.contracts import price_of_result
+from raftbook.engine.contracts import answers_of, price_of_result
+from raftbook.engine.funds import units_of
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
-from raftbook.engine.questions import enter_prices, named_answers, prices_of
+from raftbook.engine.questions import answer_of, enter_prices, prices_of, winners_of
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, SELL
-from raftbook.vocabulary.commands import CorrectQuestion, CorrectSettlement, CorrectTrade, PayDividend
+from raftbook.vocabulary.commands import CorrectPayment, CorrectQuestion, CorrectSettlement, CorrectTrade, PayDividend
 from raftbook.vocabulary.events import Fill, FillCorrection
 from raftbook.vocabulary.records import AdjustmentRecord
 from raftbook.vocabulary.types import (
+    DEBTS_LEVEL,
     MAX_INTEGER,
     POWERS_OF_TEN,
     AdjustmentType,
@@ -37,7 +39,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import Trade
     from raftbook.vocabulary.records import Instrument
 
-Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend
+Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend | CorrectPayment
 
 _MOST_NAMED: Final = 100
 """A refusal names so many accounts that lack money."""
@@ -99,7 +101,7 @@ class Plan:
 def adjust(state: State, command: Adjustment) -> None:
     """O(1) for a trade, O(holders) for a settlement, and O(accounts log accounts) for a dividend."""
     plan = plan_of(state, command)
-    refusal = refusal_of_plan(state, plan) if isinstance(plan, Plan) else plan
+    refusal = refusal_of_plan(state, plan, bool(command.allow_debt)) if isinstance(plan, Plan) else plan
     if refusal is not None:
         state.refuse(refusal.reason, refusal.detail, state.catalog.find(getattr(command, "symbol", None) or ""))
         return
@@ -109,6 +111,7 @@ def adjust(state: State, command: Adjustment) -> None:
     if plan.is_duplicate:
         return
     state.adjustments.add(record)
+    changes = _changes_of_free(state, plan)
     for event, fill in plan.fills:
         assert isinstance(command, CorrectTrade)
         writer.fill_corrected(event, fill, command, state.registry.find_by_id(event.account, event.order_id))
@@ -122,6 +125,10 @@ def adjust(state: State, command: Adjustment) -> None:
         balance.amount = amount + units
     if plan.contract is not None:
         _change_positions(plan, plan.contract)
+    for (name, asset), change in changes.items():
+        writer.note_long_work()
+        if change < 0:
+            state.funds.note_debt(name, asset, state.registry.account(name).balances[asset])
     for movement in plan.movements:
         writer.note_long_work()
         writer.changed(
@@ -148,7 +155,7 @@ def _change_positions(plan: Plan, contract: Contract) -> None:
     contract.collateral = contract.owed()
 
 
-def refusal_of_plan(state: State, plan: Plan) -> Refusal | None:
+def refusal_of_plan(state: State, plan: Plan, allows_debt: bool) -> Refusal | None:
     """Why the plan cannot be carried out now."""
     if plan.is_duplicate:
         return None
@@ -156,17 +163,72 @@ def refusal_of_plan(state: State, plan: Plan) -> Refusal | None:
         return _TOO_MANY
     if any(abs(movement.units) > MAX_INTEGER for movement in plan.movements):
         return _BEYOND_64_BITS
-    lacking = shortfalls_of(state, plan)
+    lacking = [] if allows_debt else shortfalls_of(state, plan)
     if not lacking:
-        return None
+        return None if _debts_fit(state, plan) else _BEYOND_64_BITS
     named = [f"{one.account} lacks {decimal_text(*one.amount)} {one.asset}" for one in lacking[:_MOST_NAMED]]
     more = f", and {len(lacking) - _MOST_NAMED} more that a dry run lists" if len(lacking) > _MOST_NAMED else ""
     advice = "nothing was moved. Cancel orders of such an account, or give it money or credit, and try again"
+    if state.feature_level >= DEBTS_LEVEL:
+        advice = "nothing was moved. Cancel orders of such an account, give it money, or set allow_debt"
     return Refusal(Reason.INSUFFICIENT_FUNDS, f"{', '.join(named)}{more}; {advice}")
 
 
 def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
-    """Sorted by account and asset. With another position, the orders of an account may hold more or less."""
+    """The debts that the plan would make or raise, once all holders are paid. Sorted by account and asset."""
+    payouts = first_payouts(state, plan.prices) if state.feature_level >= DEBTS_LEVEL else {}
+    found: list[Shortfall] = []
+    for (name, asset), at_once in _changes_of_free(state, plan).items():
+        state.writer.note_long_work()
+        free, change = _free(state, name, asset), at_once + payouts.get((name, asset), 0)
+        if change < 0 and free + change < 0:
+            found.append(Shortfall(name, asset, Number(-free - change, state.funds.assets[asset].decimals)))
+    return sorted(found)
+
+
+def _debts_fit(state: State, plan: Plan) -> bool:
+    """Whether every balance stays within 64 bits, even if all that the debtors pay is withdrawn. See funds.py."""
+    raised: dict[str, int] = {}
+    for (name, asset), change in _changes_of_free(state, plan).items():
+        state.writer.note_long_work()
+        more = -change - max(0, _free(state, name, asset))
+        if more > 0:
+            raised[asset] = raised.get(asset, 0) + more
+    funds = state.funds
+    return all(funds.has_room_for(asset, more - min(0, funds.came_in[asset])) for asset, more in raised.items())
+
+
+def _free(state: State, name: str, asset: str) -> int:
+    account = state.registry.accounts.get(name)
+    balance = None if account is None else account.balances.get(asset)
+    if balance is None:
+        return 0
+    return balance.free
+
+
+def _unsettled(state: State, prices: dict[str, int]) -> list[tuple[Contract, str, int]]:
+    """The contracts that get their first result, each with its asset and that result."""
+    found: list[tuple[Contract, str, int]] = []
+    for symbol, price in prices.items():
+        book = state.books[symbol]
+        if book.listing.contract is not None and book.settlement_price is None:
+            found.append((book.listing.contract, book.instrument.quote_asset or "", price))
+    return found
+
+
+def first_payouts(state: State, prices: dict[str, int]) -> dict[tuple[str, str], int]:
+    """By account and asset, the payouts of contracts that get their first result. They follow after the command."""
+    payouts: dict[tuple[str, str], int] = {}
+    for contract, asset, price in _unsettled(state, prices):
+        for holder in contract.holders:
+            state.writer.note_long_work()
+            key = holder.account, asset
+            payouts[key] = payouts.get(key, 0) + contract.value(holder.quantity, price)
+    return payouts
+
+
+def _changes_of_free(state: State, plan: Plan) -> dict[tuple[str, str], int]:
+    """By account and asset. Orders hold more or less with another position, and nothing once their contract ends."""
     changes = dict(plan.totals)
     if plan.contract is not None:
         asset = state.instruments[plan.record.symbol or ""].quote_asset or ""
@@ -174,17 +236,12 @@ def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
             position = plan.contract.positions[name]
             more_held = plan.contract.needed(quantity, position.exposure) - position.held
             changes[name, asset] = changes.get((name, asset), 0) - more_held
-    found: list[Shortfall] = []
-    for (name, asset), change in changes.items():
-        state.writer.note_long_work()
-        account = state.registry.accounts.get(name)
-        balance = None if account is None else account.balances.get(asset)
-        free: int = 0
-        if balance is not None:
-            free = balance.free
-        if free + change < 0:
-            found.append(Shortfall(name, asset, Number(-free - change, state.funds.assets[asset].decimals)))
-    return sorted(found)
+    if state.feature_level >= DEBTS_LEVEL:
+        for contract, asset, _ in _unsettled(state, plan.prices):
+            for name, position in contract.positions.items():
+                state.writer.note_long_work()
+                changes[name, asset] = changes.get((name, asset), 0) + position.held
+    return changes
 
 
 def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
@@ -195,6 +252,8 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
         return _plan_of_settlement(state, command)
     if isinstance(command, CorrectQuestion):
         return _plan_of_question(state, command)
+    if isinstance(command, CorrectPayment):
+        return _plan_of_payment(state, command)
     return _plan_of_dividend(state, command)
 
 
@@ -361,14 +420,17 @@ def _plan_of_settlement(state: State, command: CorrectSettlement) -> Plan | Refu
 
 
 def _plan_of_question(state: State, command: CorrectQuestion) -> Plan | Refusal:
-    answers = named_answers(state, command.question, command.winner, command.void)
-    if isinstance(answers, Refusal):
-        return answers
-    prices = prices_of(answers, command.question, command.winner)
+    winners = winners_of(state, command)
+    if isinstance(winners, Refusal):
+        return winners
+    prices = prices_of(answers_of(state, command.question), winners)
     if isinstance(prices, Refusal):
         return prices
     record = _record(state, AdjustmentType.QUESTION, command.explanation)
-    record = record._replace(question=command.question, winner=command.winner)
+    names = tuple([answer_of(command.question, symbol) for symbol in winners])
+    record = record._replace(
+        question=command.question, winner=names[0] if names else None, winners=names if len(names) > 1 else None
+    )
     return _plan_of_prices(state, record, prices)
 
 
@@ -402,7 +464,31 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
     return plan
 
 
-# --- Dividends -------------------------------------------------------------------------------------------------------
+# --- Payments and dividends ------------------------------------------------------------------------------------------
+
+
+def _plan_of_payment(state: State, command: CorrectPayment) -> Plan | Refusal:
+    asset, payer, payee = command.asset, command.from_account, command.to_account
+    units = units_of(state, asset, command.amount)
+    if isinstance(units, Refusal):
+        return units
+    record = _record(state, AdjustmentType.PAYMENT, command.explanation)._replace(
+        asset=asset,
+        amount=Number(units, state.funds.assets[asset].decimals),
+        from_account=payer,
+        to_account=payee,
+        reference=command.reference,
+    )
+    known = state.adjustments.latest_like(record)
+    if known is not None:
+        if (known.asset, known.amount, known.from_account, known.to_account) == (asset, record.amount, payer, payee):
+            return Plan(known, is_duplicate=True)
+        detail = "another payment has this reference; use a reference of its own for each"
+        return Refusal(Reason.DUPLICATE_REFERENCE, detail)
+    plan = Plan(record)
+    plan.move(payer, asset, -units, Cause.PAYMENT, None)
+    plan.move(payee, asset, units, Cause.PAYMENT, None)
+    return plan
 
 
 def _plan_of_dividend(state: State, command: PayDividend) -> Plan | Refusal:

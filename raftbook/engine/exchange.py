@@ -88,6 +88,7 @@ from raftbook.vocabulary.commands import (
     CancelAll,
     ClearBook,
     Command,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -226,6 +227,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     CorrectSettlement: adjust,
     CorrectQuestion: adjust,
     PayDividend: adjust,
+    CorrectPayment: adjust,
 }
 """What carries out each command that is not about one order or a list."""
 

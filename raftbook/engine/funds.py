@@ -2,7 +2,7 @@
 """The commands that add assets, and that change balances without a trade.
 
 The balances of an asset and the collateral of its contracts always add up to `came_in`: its deposits minus its
-withdrawals. Together with all credit limits, this fits 64 bits.
+withdrawals. Together with all credit limits and debts, this fits 64 bits.
 So no balance can leave them, and no trade needs to check it.
 
 A reference is known for TRANSFERS_KEPT_NS, whatever the load: a forgotten one would be paid again. So from feature
@@ -66,15 +66,15 @@ def add_asset(state: State, command: AddAsset) -> None:
 
 
 def _is_in_use(state: State, asset: str) -> bool:
-    """Whether the state has an amount in its units. Without `came_in` and credit, every balance is zero."""
+    """Whether the state has an amount in its units. Without `came_in`, credit and debts, every balance is zero."""
     funds = state.funds
-    if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset):
+    if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset) or funds.debts(asset):
         return True
     return asset in state.catalog.base_assets or asset in state.catalog.quote_assets
 
 
 def transfer(state: State, command: MoneyCommand) -> None:
-    """Deposit, withdraw or transfer money, once for each reference. O(1)."""
+    """Deposit, withdraw or transfer money, once for each reference. O(assets of the account)."""
     writer, request, account = state.writer, state.request, command.account
     to_account = command.to_account if isinstance(command, Transfer) else None
     amount = command.amount.in_lowest_terms()
@@ -123,7 +123,7 @@ def _make_room(state: State) -> bool:
 
 def _move(state: State, command: MoneyCommand) -> Refusal | None:
     funds, registry, asset = state.funds, state.registry, command.asset
-    amount = _units(state, asset, command.amount)
+    amount = units_of(state, asset, command.amount)
     if isinstance(amount, Refusal):
         return amount
     if isinstance(command, Deposit):
@@ -133,6 +133,10 @@ def _move(state: State, command: MoneyCommand) -> Refusal | None:
         funds.came_in[asset] += amount
         return None
     account = registry.accounts.get(command.account)
+    owed = [] if account is None else [name for name, balance in account.balances.items() if balance.free < 0]
+    if account is not None and owed:
+        debt = _text(state, min(owed), account.balances[min(owed)].debt)
+        return Refusal(Reason.INSUFFICIENT_FUNDS, f"the account owes {debt}; nothing can leave it until that is paid")
     free = 0 if account is None else funds.balance(account, asset).free
     if account is None or amount > free:
         return Refusal(Reason.INSUFFICIENT_FUNDS, f"only {_text(state, asset, free)} is free")
@@ -144,7 +148,7 @@ def _move(state: State, command: MoneyCommand) -> Refusal | None:
     return None
 
 
-def _units(state: State, asset: str, number: Number) -> int | Refusal:
+def units_of(state: State, asset: str, number: Number) -> int | Refusal:
     record = state.funds.assets.get(asset)
     if record is None:
         return Refusal(Reason.UNKNOWN_ASSET, f"add the asset {asset} first")
@@ -170,11 +174,11 @@ def _tell(state: State, answer: AnsweredTransfer, *, duplicate: bool) -> None:
 def set_credit(state: State, command: SetCredit) -> None:
     """O(1)."""
     writer, funds, asset = state.writer, state.funds, command.asset
-    limit = _units(state, asset, command.credit_limit)
+    limit = units_of(state, asset, command.credit_limit)
     if not isinstance(limit, Refusal):
         account = state.registry.accounts.get(command.account)
         balance = Balance() if account is None else funds.balance(account, asset)
-        used: int = balance.held - balance.amount
+        used: int = min(balance.held - balance.amount, balance.credit_limit)  # The rest is a debt.
         if not funds.has_room_for(asset, limit - balance.credit_limit):
             limit = _TOO_MUCH
         elif limit < used:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raftbook.engine.instrument.contract import NO_EXPOSURE
 from raftbook.vocabulary.codes import BUY, ENDED, NONE, OPEN, SELL
 from raftbook.vocabulary.turns import let_others_run
-from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, WINNING_PRICE
+from raftbook.vocabulary.types import CLEARING_LEVEL, DEBTS_LEVEL, MAX_INTEGER, WINNING_PRICE
 
 if TYPE_CHECKING:
     from raftbook.engine.instrument.contract import Contract, Exposure
@@ -58,6 +58,8 @@ def check_money(state: State) -> None:
             require(counted == found, f"{book.symbol}: the live orders of each account are added up")
     waiting = [book.symbol for book in state.timetable.unpaid]
     require(sorted(waiting) == sorted(unpaid), "each settled contract with holders waits to be paid")
+    may_owe = state.feature_level >= DEBTS_LEVEL and len(state.adjustments.records) > 0
+    debts = {asset: funds.debts(asset) if may_owe else {} for asset in funds.assets}
     for name, account in state.registry.accounts.items():
         let_others_run()
         held = _held_by_orders(account, held_by_positions.get(name, {}))
@@ -69,7 +71,10 @@ def check_money(state: State) -> None:
             of_orders = held.pop(asset, 0)
             require(credit_limit >= 0, f"account {name}: no credit limit is negative")
             require(of_balance == of_orders, f"account {name}: it holds what its orders need of {asset}")
-            require(amount + credit_limit >= of_orders, f"account {name}: no less than nothing is free of {asset}")
+            debt = debts[asset].get(name, 0)
+            require(
+                amount + credit_limit + debt >= of_orders, f"account {name}: no less than nothing is free of {asset}"
+            )
             totals[asset] += amount
             credit[asset] += credit_limit
         require(not held, f"account {name}: it has a balance of every asset that its orders hold")

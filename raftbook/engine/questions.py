@@ -18,7 +18,7 @@ from raftbook.vocabulary.types import SYMBOL_PATTERN, WINNING_PRICE, Number, Rea
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.commands import AddQuestion, SettleQuestion
+    from raftbook.vocabulary.commands import AddQuestion, CorrectQuestion, SettleQuestion
     from raftbook.vocabulary.records import Instrument
 
 _DECIMALS: Final = 2
@@ -26,6 +26,10 @@ _DECIMALS: Final = 2
 
 def symbol_of(question: str, answer: str) -> str:
     return f"{question}-{answer}"
+
+
+def answer_of(question: str, symbol: str) -> str:
+    return symbol[len(question) + 1 :]
 
 
 def add_question(state: State, command: AddQuestion) -> None:
@@ -87,42 +91,54 @@ def settle_question(state: State, command: SettleQuestion) -> None:
 
 def settlement_prices(state: State, command: SettleQuestion) -> dict[str, int] | Refusal:
     """The price of each answer that is left, by symbol. It is empty if the question has this result already."""
-    answers = named_answers(state, command.question, command.winner, command.void)
-    if isinstance(answers, Refusal):
-        return answers
+    winners = winners_of(state, command)
+    if isinstance(winners, Refusal):
+        return winners
+    answers = answers_of(state, command.question)
     left = [book for book in answers if book.settlement_price is None]
-    if command.winner is None:
-        is_repeated = not left and WINNING_PRICE not in [book.settlement_price for book in answers]
-        is_possible = len(left) > 0
-    else:
-        price = state.books[symbol_of(command.question, command.winner)].settlement_price
-        is_repeated, is_possible = price == WINNING_PRICE, price is None
-    if is_repeated:
+    paid = [book.symbol for book in answers if book.settlement_price]
+    if paid == winners if winners else is_void(answers):
         return {}
-    if not is_possible:
+    if not left or any(state.books[symbol].settlement_price is not None for symbol in winners):
         return Refusal(Reason.ALREADY_SETTLED, "another result was entered; correct the settlement to change it")
-    return prices_of(left, command.question, command.winner)
+    return prices_of(left, winners)
 
 
-def named_answers(state: State, question: str, winner: str | None, void: bool | None) -> list[OrderBook] | Refusal:
-    """The answers of the question, if the command names a result that it can have."""
-    answers = answers_of(state, question)
-    if not answers:
+def winners_of(state: State, command: SettleQuestion | CorrectQuestion) -> list[str] | Refusal:
+    """The symbols of the winners that the command names, as they were added. It is empty for `void`."""
+    question = command.question
+    symbols = state.catalog.questions.get(question)
+    if not symbols:
         return Refusal(Reason.UNKNOWN_QUESTION, None)
-    if (winner is None) == (void is None):
+    named = [] if command.winner is None else [command.winner]
+    if command.winners is not None:
+        if named or command.void or len(dict.fromkeys(command.winners)) < len(command.winners):
+            return Refusal(Reason.INVALID_QUESTION, "name each of the winners once, and give neither winner nor void")
+        named = list(command.winners)
+    if (not named) == (command.void is None):
         return Refusal(Reason.INVALID_QUESTION, "give exactly one of winner and void")
-    if winner is not None and symbol_of(question, winner) not in [book.symbol for book in answers]:
-        names = ", ".join([book.symbol[len(question) + 1 :] for book in answers])
-        return Refusal(Reason.INVALID_QUESTION, f"{question} has no answer {winner}; its answers are {names}")
-    return answers
+    answers = [answer_of(question, symbol) for symbol in symbols]
+    for winner in named:
+        if winner not in answers:
+            names = ", ".join(answers)
+            return Refusal(Reason.INVALID_QUESTION, f"{question} has no answer {winner}; its answers are {names}")
+    return [symbol_of(question, answer) for answer in answers if answer in named]
 
 
-def prices_of(answers: list[OrderBook], question: str, winner: str | None) -> dict[str, int] | Refusal:
-    """By symbol. Without a winner, those that were not ruled out share; the first ones get the ticks left over."""
-    if winner is not None:
-        return {book.symbol: WINNING_PRICE if book.symbol == symbol_of(question, winner) else 0 for book in answers}
-    sharing = [book.symbol for book in answers if book.listing.contract and not book.listing.contract.is_ruled_out]
-    if len(sharing) == 1:
+def _not_ruled_out(answers: list[OrderBook]) -> list[str]:
+    return [book.symbol for book in answers if book.listing.contract and not book.listing.contract.is_ruled_out]
+
+
+def is_void(answers: list[OrderBook]) -> bool:
+    """Whether the answers of a question have the results that `void` gives."""
+    paid = [book.symbol for book in answers if book.settlement_price]
+    return len(paid) > 1 and paid == _not_ruled_out(answers)
+
+
+def prices_of(answers: list[OrderBook], winners: list[str]) -> dict[str, int] | Refusal:
+    """By symbol. The winners share, or else those that were not ruled out. The first ones get the ticks left over."""
+    sharing = winners or _not_ruled_out(answers)
+    if len(sharing) == 1 and not winners:
         return Refusal(Reason.INVALID_QUESTION, f"only {sharing[0]} is left; name it as the winner")
     share, rest = divmod(WINNING_PRICE, len(sharing))
     shares = {symbol: share + int(place < rest) for place, symbol in enumerate(sharing)}

@@ -354,6 +354,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         restore_sessions(state, sessions, *row.sessions)
     _restore_groups(state, sessions, row.books, live)
     _retire_ended(state)
+    _find_debts(state)
     if _money_of(state, sessions) != plain(money, level):
         raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
     try:
@@ -400,8 +401,18 @@ def _restore_adjustments(state: State, rows: list[object] | None) -> None:
     for fields in rows or []:
         let_others_run()
         row: tuple[object, ...] = read_row(AdjustmentRow, fields, state.feature_level)
-        values = [Number(value[0], value[1]) if isinstance(value, tuple) else value for value in row]
+        values = [
+            Number(value[0], value[1]) if isinstance(value, tuple) and isinstance(value[0], int) else value
+            for value in row
+        ]
         state.adjustments.add(AdjustmentRecord._make(values))
+
+
+def _find_debts(state: State) -> None:
+    for name, account in state.registry.accounts.items():
+        let_others_run()
+        for asset, balance in account.balances.items():
+            state.funds.note_debt(name, asset, balance)
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> dict[str, dict[str, Fees]]:

@@ -7,7 +7,15 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-from raftbook.engine.adjustments import Adjustment, Plan, plan_of, refusal_of_plan, shortfalls_of, with_trade
+from raftbook.engine.adjustments import (
+    Adjustment,
+    Plan,
+    first_payouts,
+    plan_of,
+    refusal_of_plan,
+    shortfalls_of,
+    with_trade,
+)
 from raftbook.engine.contracts import answers_of
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.questions import settlement_prices
@@ -86,18 +94,12 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
         return Outcome("refused", plan)
     if plan.is_duplicate if isinstance(plan, Plan) else not plan:
         return Outcome("duplicate")
-    refusal = refusal_of_plan(exchange, plan) if isinstance(plan, Plan) else None
+    allows_debt = not isinstance(command, SettleQuestion) and bool(command.allow_debt)
+    refusal = refusal_of_plan(exchange, plan, allows_debt) if isinstance(plan, Plan) else None
     if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
         return Outcome("refused", refusal)
     prices, totals = (plan.prices, Counter(plan.totals)) if isinstance(plan, Plan) else (plan, Counter())
-    for symbol, price in prices.items():
-        book = exchange.books[symbol]
-        contract, asset = book.listing.contract, book.instrument.quote_asset
-        assert contract is not None
-        assert asset is not None
-        if contract.settlement_price is None:  # Its holders are paid for the first time.
-            for holder in contract.holders:
-                totals[holder.account, asset] += contract.value(holder.quantity, price)
+    totals.update(first_payouts(exchange, prices))
     amounts = [
         (account, asset, Number(units, exchange.assets[asset].decimals))
         for (account, asset), units in sorted(totals.items())

@@ -511,15 +511,18 @@ class AddQuestion(NamedTuple):
 
 
 _VOID: Final = Added(6, "Instead of a winner: the answers share equally.")
+Winners = Annotated[Answers, Added(7, "Instead of one winner: these answers share equally.")]
+AllowDebt = Annotated[bool, Flag(), Added(7, "Lets an account fall below its credit. It then owes what it lacks.")]
 
 
 class SettleQuestion(NamedTuple):
-    """Ends the trading in all answers, and settles them. It has exactly one of `winner` and `void`."""
+    """Ends the trading in all answers, and settles them. It has exactly one of `winner`, `winners` and `void`."""
 
     question: Question
     winner: Answer | None = None
     void: Annotated[bool, Flag(), _VOID] | None = None
     not_after: Time | None = None
+    winners: Winners | None = None
 
 
 _OF_TRADE: Final = Amount("As the trade has it.", "1", lowest=ANY_NUMBER)
@@ -549,6 +552,7 @@ class CorrectTrade(NamedTuple):
     previous_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
     latest_trade_id: Annotated[OrderId, Added(7)] | None = None
     latest_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
+    allow_debt: AllowDebt | None = None
 
 
 class CorrectSettlement(NamedTuple):
@@ -558,16 +562,19 @@ class CorrectSettlement(NamedTuple):
     price: Annotated[Number, _RESULT]
     explanation: Explanation
     not_after: Time | None = None
+    allow_debt: AllowDebt | None = None
 
 
 class CorrectQuestion(NamedTuple):
-    """Gives a question another result. It has exactly one of `winner` and `void`."""
+    """Gives a question another result. It has exactly one of `winner`, `winners` and `void`."""
 
     question: Question
     explanation: Explanation
     winner: Answer | None = None
     void: Annotated[bool, Flag(), _VOID] | None = None
     not_after: Time | None = None
+    winners: Winners | None = None
+    allow_debt: AllowDebt | None = None
 
 
 class PayDividend(NamedTuple):
@@ -581,6 +588,20 @@ class PayDividend(NamedTuple):
     paid_asset: Asset
     from_account: Account
     reference: Reference
+    not_after: Time | None = None
+    allow_debt: AllowDebt | None = None
+
+
+class CorrectPayment(NamedTuple):
+    """Moves money between two accounts, as profit and loss. The same `reference` counts once."""
+
+    asset: Asset
+    amount: Annotated[Number, Amount("In units of the asset.", "25.00")]
+    from_account: Account
+    to_account: Account
+    reference: Reference
+    explanation: Explanation
+    allow_debt: AllowDebt | None = None
     not_after: Time | None = None
 
 
@@ -626,6 +647,7 @@ Command = (
     | CorrectSettlement
     | CorrectQuestion
     | PayDividend
+    | CorrectPayment
     | Malformed
 )
 
@@ -698,6 +720,7 @@ TABLE: Final = (
     Row(32, "correct_settlement", CorrectSettlement, 6, Role.ADMIN, False, Route.SYMBOL, _OF_ADJUSTMENT),
     Row(33, "correct_question", CorrectQuestion, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -714,7 +737,11 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
     SetLimits: {9: 1, 10: 6},
+    SettleQuestion: {4: 1, 5: 7},
     CorrectTrade: {3: 1, 17: 1, len(CorrectTrade._fields): 7},
+    CorrectSettlement: {4: 1, 5: 7},
+    CorrectQuestion: {5: 1, 7: 7},
+    PayDividend: {6: 1, 7: 7},
     AddNode: {6: 1, 7: SIGNING_LEVEL},
 }
 """The numbers of fields that a command may have, each with the first feature level that allows it.
@@ -725,9 +752,9 @@ In the shortest form, `not_after` is the last field.
 
 OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     AddNode: ("signing_key",),
-    CorrectTrade: CorrectTrade._fields[3:],
+    CorrectTrade: tuple(name for name in CorrectTrade._fields[3:] if name != "allow_debt"),
 }
-"""The last fields of these commands. Only a node sets them, so no door may take them from a client."""
+"""Only a node sets these fields, so no door may take them from a client."""
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:

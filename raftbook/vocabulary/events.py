@@ -454,6 +454,7 @@ class MovementEvent(Struct, frozen=True, array_like=True, gc=False):
 
     A correction has an `explanation` and a `symbol`, and that of a trade a `trade_id`. `order_id` is the account's own
     order, so the fee account has none. A dividend has its `reference`, and the `dividend_asset` on which it was paid.
+    A payment has an `explanation` and a `reference`. It repeats its asset as `dividend_asset`, which 0.5.0 needs.
     """
 
     kind: EventKind

@@ -9,6 +9,7 @@ from raftbook.vocabulary.fields import (
     Added,
     Address,
     Answer,
+    Answers,
     Asset,
     Bound,
     Count,
@@ -265,6 +266,9 @@ class AdjustmentRecord(NamedTuple):
     | `settlement`      | `explanation`, `symbol`, `price`, `former_price`             |
     | `question`        | `explanation`, `question`; `winner` unless it is void        |
     | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
+    | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
+
+    If several answers share the win, `winners` has them all, and `winner` is the first.
     """
 
     adjustment_id: Count
@@ -283,6 +287,8 @@ class AdjustmentRecord(NamedTuple):
     paid_asset: Asset | None = None
     from_account: Account | None = None
     reference: Reference | None = None
+    to_account: Annotated[Account, Added(7)] | None = None
+    winners: Annotated[Answers, Added(7)] | None = None
 
 
 class SessionRecord(NamedTuple):

@@ -100,6 +100,9 @@ ARCHIVE_LEVEL: Final = 7
 BROKEN_TRADES_LEVEL: Final = 7
 """From this feature level on, a trade that was taken back is public, and sets no price."""
 
+DEBTS_LEVEL: Final = 7
+"""From this feature level on, an adjustment can leave a debt, and its check of funds counts all that it pays."""
+
 TRANSFER_LIMIT_LEVEL: Final = 4
 """From this feature level on, all accounts share one limit on the references of transfers that are remembered."""
 
@@ -444,12 +447,13 @@ class TransferType(_LabelledEnum):
 
 
 class AdjustmentType(_LabelledEnum):
-    """A correction of a trade, of a settlement or of a question's result; or a dividend."""
+    """A correction of a trade, of a settlement or of a question's result; a dividend; or a payment."""
 
     TRADE = 1
     SETTLEMENT = 2
     QUESTION = 3
     DIVIDEND = 4
+    PAYMENT = 5
 
 
 class Cause(_LabelledEnum):
@@ -459,6 +463,7 @@ class Cause(_LabelledEnum):
     FEE_CORRECTION = 2
     SETTLEMENT_CORRECTION = 3
     DIVIDEND = 4
+    PAYMENT = 5
 
 
 class Role(_LabelledEnum):

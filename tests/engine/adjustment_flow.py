@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine import (
     AddInstrument,
     AddQuestion,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -30,7 +31,7 @@ from raftbook.engine import (
     with_trade,
 )
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
+from raftbook.vocabulary.types import DAY_NS, DEBTS_LEVEL, MAX_INTEGER
 from tests.engine.dense_flow import ACCOUNTS
 from tests.engine.money_flow import ASSETS, FEES, QUOTE, UNKNOWN_ASSET
 
@@ -78,8 +79,28 @@ class AdjustmentFlow:
         kinds = {self._order: 30, self._list: 4, self._replace: 4, self._correct_trade: 12, self._limit: 3}
         kinds |= {self._settle_question: 1, self._settle: 2, self._correct_result: 7, self._dividend: 4}
         kinds |= {self._withdraw: 1, self._question: 1, self._contract: 0.5}
+        kinds |= {self._payment: 5} if exchange.feature_level >= DEBTS_LEVEL else {}
         drawn = [kind() for kind in self._numbers.choices([*kinds], [*kinds.values()], k=self._numbers.randrange(4))]
-        return [command for one in drawn for command in (one if isinstance(one, list) else [one])]
+        return [self._varied(command) for one in drawn for command in (one if isinstance(one, list) else [one])]
+
+    def _varied(self, command: Command) -> Command:
+        """With the options of feature level 7."""
+        numbers, fields = self._numbers, command._fields if self._exchange.feature_level >= DEBTS_LEVEL else ()
+        if "winners" in fields and numbers.random() < 0.4:
+            command = command._replace(winner=None, winners=tuple(numbers.choices(ANSWERS, k=numbers.randint(1, 3))))
+        return command._replace(allow_debt=True) if "allow_debt" in fields and numbers.random() < 0.5 else command
+
+    def _payment(self) -> list[Command]:
+        """About what an account has or has free. A debtor gets it, so debts come and go."""
+        choice, found = self._numbers.choice, self._exchange.balances()
+        if not found:
+            return []
+        one = choice(choice([found, [one for one in found if one.free.mantissa < 0] or found]))
+        units = abs(choice((one.free, one.balance)).mantissa) + choice((0, 0, 1, 500, 500, MAX_INTEGER))
+        amount = Number(min(max(1, units), MAX_INTEGER), one.free.decimals)
+        accounts = (one.account, choice((*ACCOUNTS, "bank")))[:: -1 if one.free.mantissa < 0 else 1]
+        payment = CorrectPayment(one.asset, amount, *accounts, f"d{self._numbers.randrange(60)}", "mistyped")
+        return [payment] * choice((1, 1, 2))
 
     def _fees(self) -> dict[str, object]:
         choice = self._numbers.choice

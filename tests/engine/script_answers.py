@@ -144,7 +144,11 @@ def _words_of_adjustment(event: AdjustmentEvent | FillCorrection | MovementEvent
         fill = f"{event.side.label} {_amount(event.quantity)} {event.symbol} @ {_amount(event.price)}"
         return [f"trade {event.trade_id}: {event.account} {event.client_order_id} {fill}"]
     if isinstance(event, MovementEvent):
-        about = [f"in {event.symbol}"] if event.symbol else [f"on {event.dividend_asset}"]
+        about = (
+            [f"in {event.symbol}"]
+            if event.symbol
+            else [f"on {event.dividend_asset}"] * (event.cause.label == "dividend")
+        )
         return [f"{event.cause.label}: {event.account} {_amount(event.amount)} {event.asset}", *about]
     adjustment_id, adjustment_type, _, *values = event.adjustment
     named = zip(event.adjustment._fields[3:], values, strict=True)

@@ -18,6 +18,7 @@ from raftbook.engine import (
     CancelOrder,
     ClearBook,
     Command,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -229,6 +230,8 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
 
 
 def _adjustment(plain: list[str], named: dict[str, str]) -> Command:
+    if plain[-1] == "allow_debt":
+        return _adjustment(plain[:-1], named)._replace(allow_debt=True)
     why = named.pop("why", "mistake") if plain[0] == "correct" else None
     match plain:
         case ["question", name, "answers", *answers]:
@@ -236,12 +239,18 @@ def _adjustment(plain: list[str], named: dict[str, str]) -> Command:
             return AddQuestion(name, "Who?", tuple(answers), named.pop("quote"), taker_fee=fee, max_position=most)
         case ["question", name, "won_by", winner]:
             return SettleQuestion(name, winner)
+        case ["question", name, "won_by", *winners]:
+            return SettleQuestion(name, winners=tuple(winners))
         case ["question", name, "void"]:
             return SettleQuestion(name, void=True)
         case ["correct", "trade", trade_id]:
             return CorrectTrade(int(trade_id), why)
         case ["correct", name, "won_by", winner]:
             return CorrectQuestion(name, why, winner)
+        case ["correct", name, "won_by", *winners]:
+            return CorrectQuestion(name, why, winners=tuple(winners))
+        case ["correct", "payment", amount, asset, "from", payer, "to", payee]:
+            return CorrectPayment(asset, _number(amount), payer, payee, named.pop("ref"), why)
         case ["correct", name, "void"]:
             return CorrectQuestion(name, why, void=True)
         case ["correct", symbol, price]:

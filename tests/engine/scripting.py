@@ -40,6 +40,7 @@
     correct trade 1 [why=mistyped]                      the script adds the terms of the trade, as a node does
     correct RAIN 0                                      or `correct RACE won_by BEN`, or `correct RACE void`
     dividend GOLD 0.50 USD from bank ref=q1
+    correct payment 5 USD from bob to bank ref=p1 allow_debt
     limits ACME max_quantity=5 price_band=0
     clear ACME                                          cancels all its orders
     level 2                                             raises the feature level

@@ -17,6 +17,7 @@ from raftbook.engine import (
     CancelOrder,
     ClearBook,
     Command,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -68,6 +69,7 @@ COMMANDS = (
     CorrectSettlement("SNOW", Number(0, 0), "why"),
     CorrectQuestion("CUP", "why", "ANN"),
     PayDividend("SHARE", ONE, "USD", "alice", "q1"),
+    CorrectPayment("USD", ONE, "alice", "carol", "p1", "typo"),
     LIST,
     limit("alice", "a2", Side.BUY, 100, 5),
     CancelOrder("alice", None, "a1"),
@@ -137,6 +139,7 @@ REFUSED = (
     (CorrectSettlement("RAIN", ONE, "why"), Reason.NOT_SETTLED),
     (CorrectQuestion("RACE", "why", "ANN"), Reason.NOT_SETTLED),
     (PayDividend("USD", ONE, "USD", "bob", "q1"), Reason.INSUFFICIENT_FUNDS),
+    (CorrectPayment("USD", ONE, "bob", "alice", "p2", "typo"), Reason.INSUFFICIENT_FUNDS),
     (Malformed("no such bytes"), Reason.MALFORMED),
 )
 

@@ -20,6 +20,7 @@ from raftbook.vocabulary.commands import (
     CancelOrder,
     ClearBook,
     Command,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -241,6 +242,7 @@ results = st.none() | symbols, st.none() | st.just(True)
 terms_of_questions = st.none() | any_numbers, limits, st.none() | identifiers, st.none() | st.sampled_from(SelfTrades)
 side_of_trade = identifiers, positive_integers, identifiers, st.none() | any_numbers
 terms_of_trade = symbols, positive_integers, any_numbers, numbers, st.sampled_from(Side), st.none() | st.just(True)
+winners, allow_debt = st.none() | st.lists(symbols, min_size=1, max_size=3).map(tuple), st.none() | st.just(True)
 of_adjustments: st.SearchStrategy[Command] = st.one_of(
     built(
         AddQuestion,
@@ -252,7 +254,7 @@ of_adjustments: st.SearchStrategy[Command] = st.one_of(
         optional_numbers,
         not_after,
     ),
-    built(SettleQuestion, symbols, *results, not_after),
+    built(SettleQuestion, symbols, *results, not_after, winners),
     built(
         CorrectTrade,
         positive_integers,
@@ -261,11 +263,15 @@ of_adjustments: st.SearchStrategy[Command] = st.one_of(
         *terms_of_trade,
         *side_of_trade * 2,
         *[st.none() | positive_integers, st.none() | any_numbers] * 2,
+        allow_debt,
     ),
-    built(CorrectTrade, positive_integers, titles, not_after, *[st.none()] * len(OF_NODES[CorrectTrade])),
-    built(CorrectSettlement, symbols, any_numbers, titles, not_after),
-    built(CorrectQuestion, symbols, titles, *results, not_after),
-    built(PayDividend, symbols, numbers, symbols, identifiers, identifiers, not_after),
+    built(CorrectTrade, positive_integers, titles, not_after, *[st.none()] * len(OF_NODES[CorrectTrade]), allow_debt),
+    built(CorrectSettlement, symbols, any_numbers, titles, not_after, allow_debt),
+    built(CorrectQuestion, symbols, titles, *results, not_after, winners, allow_debt),
+    built(PayDividend, symbols, numbers, symbols, identifiers, identifiers, not_after, allow_debt),
+    built(CorrectPayment, symbols, numbers, *[identifiers] * 3, titles, allow_debt, not_after).filter(
+        lambda payment: payment.from_account != payment.to_account
+    ),
 )
 key_ids = st.from_regex(r"[a-z0-9]{8,32}", fullmatch=True)
 public_keys = st.binary(min_size=32, max_size=32).map(lambda raw: urlsafe_b64encode(raw).decode().rstrip("="))

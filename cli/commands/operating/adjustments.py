@@ -20,6 +20,7 @@ from cli.display.tables import FittingTable, Json
 from raftbook.vocabulary.commands import (
     AddQuestion,
     Command,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -28,17 +29,20 @@ from raftbook.vocabulary.commands import (
 )
 
 app = typer.Typer()
-correct_app = typer.Typer(help="Take back a trade, enter another result, or list corrections.", no_args_is_help=True)
+correct_app = typer.Typer(
+    help="Take back a trade, enter another result, move money, or list corrections.", no_args_is_help=True
+)
 question_app = typer.Typer(help="Add, settle and list questions with several answers.", no_args_is_help=True)
 
 _REASON: Final = "Why, in words that the traders can read."
-_WINNER: Final = "The answer that wins, such as ANN."
+_WINNER: Final = "The answer that wins, such as ANN. Repeat it for winners that share equally."
+Winners = Annotated[list[str] | None, typer.Option("--winner", metavar="WINNER", help=_WINNER)]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
 Trade = Annotated[
     Any, options.fields_of_command(CorrectTrade, "trade_id", explanation=_REASON, trade_id="The id of the trade.")
 ]
 Result = Annotated[
-    Any, options.fields_of_command(CorrectQuestion, without=("question",), explanation=_REASON, winner=_WINNER)
+    Any, options.fields_of_command(CorrectQuestion, without=("question", "winner", "winners"), explanation=_REASON)
 ]
 Dividend = Annotated[
     Any,
@@ -52,7 +56,25 @@ Dividend = Annotated[
     ),
 ]
 NewQuestion = Annotated[Any, options.fields_of_command(AddQuestion, "question", without=("answers",))]
-Winner = Annotated[Any, options.fields_of_command(SettleQuestion, "question", winner=_WINNER)]
+Settled = Annotated[Any, options.fields_of_command(SettleQuestion, "question", without=("winner", "winners"))]
+Payment = Annotated[
+    Any,
+    options.fields_of_command(
+        CorrectPayment,
+        *("amount", "asset"),
+        without=("reference",),
+        explanation=_REASON,
+        from_account="The account that pays.",
+        to_account="The account that gets it.",
+    ),
+]
+
+
+def _won_by(winners: list[str] | None) -> Json:
+    """A single one is sent as `winner`, which feature level 6 knows too."""
+    if not winners:
+        return {}
+    return {"winners": list(winners)} if len(winners) > 1 else {"winner": winners[0]}
 
 
 def _carry_out(
@@ -71,10 +93,14 @@ def _carry_out(
         )
         if dry_run:
             print_result(tried, output, dry_run_view)
+        if tried["shortfalls"]:
+            talk(access, lambda client: warn_of_account(client, fields.get("from_account")))
+        if "to_account" in fields:
+            talk(access, lambda client: warn_of_account(client, fields["to_account"]))
         if tried["outcome"] == "refused":
-            if tried["shortfalls"]:
-                talk(access, lambda client: warn_of_account(client, fields.get("from_account")))
-            tell(f"it would be refused with {tried['reason']}: {tried['detail']}")
+            tell(
+                f"it would be refused with {tried['reason']}: {tried['detail'].replace('set allow_debt', 'add --allow-debt')}"
+            )
             raise typer.Exit(ExitCode.FAILED)
         if dry_run:
             return
@@ -98,6 +124,7 @@ def settlement(
     *,
     name: str = typer.Argument(metavar="SYMBOL", help="The contract, or the name of the question."),
     fields: Result,
+    winners: Winners = None,
     price: str | None = options.text("--price", "PRICE", "The result of a contract.", parser=options.amount("price")),
     dry_run: DryRun = False,
     yes: Yes = False,
@@ -105,15 +132,36 @@ def settlement(
     output: options.Output = None,
 ) -> None:
     """Enters another result, up to 30 days after a settlement. Each position gets or pays the difference."""
-    if [price, fields["winner"], fields["void"]].count(None) != 2:
+    if [price, winners or None, fields["void"]].count(None) != 2:
         raise WrongUsageError("give exactly one of --price for a contract, and --winner and --void for a question")
     if price is None:
-        fields = {"question": name, **fields}
+        fields = {"question": name, **fields, **_won_by(winners)}
     else:
-        fields = {"symbol": name, "price": price, **{one: fields[one] for one in ("explanation", "valid_for_s")}}
+        fields = {
+            "symbol": name,
+            "price": price,
+            **{one: fields[one] for one in ("explanation", "allow_debt", "valid_for_s")},
+        }
     _carry_out(
         CorrectQuestion if price is None else CorrectSettlement, fields, access, output, dry_run=dry_run, yes=yes
     )
+
+
+@correct_app.command()
+@options.grouped
+def payment(
+    *,
+    fields: Payment,
+    reference: str = options.text("--reference", "REFERENCE", "Your id for it. It is paid only once.", default=...),
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Moves money from one account to another. Unlike a transfer, it counts as profit and loss."""
+    if not reference:
+        raise WrongUsageError("--reference is empty; give an id for this payment, such as undo-q1-alice")
+    _carry_out(CorrectPayment, {**fields, "reference": reference}, access, output, dry_run=dry_run, yes=yes)
 
 
 @correct_app.command("list")
@@ -159,12 +207,18 @@ def add(
 @question_app.command()
 @options.grouped
 def settle(
-    *, fields: Winner, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
+    *,
+    fields: Settled,
+    winners: Winners = None,
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
 ) -> None:
-    """Ends the trading in all answers, and settles them in one step. The winner gets 1, and the others 0."""
-    if (fields["winner"] is None) == (fields["void"] is None):
+    """Ends the trading in all answers, and settles them in one step. The winners share 1, and the others get 0."""
+    if (not winners) == (fields["void"] is None):
         raise WrongUsageError("give either --winner or --void")
-    _carry_out(SettleQuestion, fields, access, output, dry_run=dry_run, yes=yes)
+    _carry_out(SettleQuestion, {**fields, **_won_by(winners)}, access, output, dry_run=dry_run, yes=yes)
 
 
 @question_app.command("list")

@@ -265,7 +265,11 @@ def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
     for line in lines:
         account, other, is_paid = line["account"], line.get("other_account"), line["amount"].startswith("-")
         is_second = other == account and not is_paid  # A transfer to itself has two lines.
-        if "order_id" in line or line["cause"] in ("settlement", "settlement_correction", "dividend") or is_second:
+        if (
+            "order_id" in line
+            or line["cause"] in ("settlement", "settlement_correction", "dividend", "payment")
+            or is_second
+        ):
             continue
         payer, payee = (account, other) if is_paid or line["cause"] == "deposit" else (other, account)
         row = {

@@ -5,7 +5,7 @@ After each entry, it compares its books with the balances of the exchange. So it
 
 - The balances of an asset and the collateral of its contracts add up to its deposits minus its withdrawals.
 - The collateral of a contract is what its positions are owed, and a settlement pays exactly that.
-- A correction or a dividend only moves money between accounts and collateral.
+- A correction or a dividend only moves money between accounts and collateral. Nothing else raises a debt.
 - No account has less than nothing free.
 - No accepted order ends because money is missing.
 """
@@ -38,7 +38,7 @@ from raftbook.vocabulary.events import (
     Trade,
     TransferEvent,
 )
-from raftbook.vocabulary.types import EventKind, Reason, Side, TransferType
+from raftbook.vocabulary.types import DEBTS_LEVEL, EventKind, Reason, Side, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine import Exchange
@@ -52,7 +52,8 @@ class Movement(NamedTuple):
 
     `cause` is `deposit`, `withdraw`, `transfer`, `dividend`, `trade`, `fee` or `settlement`. The first four have a
     `reference`, the others a `symbol`. A trade and its fee have a `trade_id`. The cause of a correction ends with
-    `_correction`. It has the fields of what it corrects, and an `explanation`.
+    `_correction`. It has the fields of what it corrects, and an `explanation`. A `payment` has a
+    `reference` and an `explanation`.
     """
 
     log_index: int
@@ -91,7 +92,9 @@ class Audit:
         self._exchange = exchange
         self._balances: dict[str, dict[str, int]] = {}
         self._movements: list[Movement] = []
-        for account, asset, balance, *_ in exchange.balances():
+        self._debts: dict[str, dict[str, int]] = {}
+        for account, asset, balance, *_, free in exchange.balances():
+            self._debts.setdefault(account, {})[asset] = max(0, -free.mantissa)
             self._balances.setdefault(account, {})[asset] = balance.mantissa
             self.flows[asset]["at_first"] += balance.mantissa
         self._contracts: defaultdict[str, _Contract] = defaultdict(_Contract)
@@ -105,6 +108,7 @@ class Audit:
         """Takes the executions of an entry, right after the exchange. Returns what they moved. O(events)."""
         self._movements = []
         accounts: dict[str, None] = {}
+        adjusted: dict[str, None] = {}
         for event in (event for execution in executions for event in execution.events):
             if isinstance(event, OrderEvent):
                 accounts[event.order.account] = None
@@ -113,8 +117,10 @@ class Audit:
                     self.problems.append(f"order {event.order.order_id} ended because money was missing")
             else:
                 self._take(event)
-        for account in accounts | dict.fromkeys(movement.account for movement in self._movements):
-            self._compare(account)
+            if isinstance(event, MovementEvent | FillCorrection) and self._exchange.feature_level >= DEBTS_LEVEL:
+                adjusted[event.account] = None
+        for account in accounts | adjusted | dict.fromkeys(movement.account for movement in self._movements):
+            self._compare(account, may_owe_more=account in adjusted)
         for symbol in dict.fromkeys(movement.symbol for movement in self._movements):
             if symbol is not None and symbol in self._contracts:
                 self._compare_collateral(symbol)
@@ -225,13 +231,15 @@ class Audit:
         else:
             self._movements.append(Movement(*place, reference=event.reference))
 
-    def _compare(self, account: str) -> None:
+    def _compare(self, account: str, *, may_owe_more: bool = False) -> None:
         """Compares the account's balances with what the events say. Each difference is a problem only once."""
         own = {asset: amount for asset, amount in self._balances.get(account, {}).items() if amount}
         found = {balance.asset: balance for balance in self._exchange.balances(account)}
         index = self._exchange.log_index
-        for asset, balance in found.items():
-            if balance.free.mantissa < 0:
+        owed = self._debts.get(account, {})
+        self._debts[account] = {asset: -one.free.mantissa for asset, one in found.items() if one.free.mantissa < 0}
+        for asset, debt in self._debts[account].items():
+            if debt > owed.get(asset, 0) and not may_owe_more:
                 self.problems.append(f"after entry {index}, {account} has less than nothing free of {asset}")
         amounts = {asset: balance.balance.mantissa for asset, balance in found.items() if balance.balance.mantissa}
         if amounts != own:

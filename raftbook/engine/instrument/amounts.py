@@ -48,6 +48,12 @@ class Balance:
     def free(self) -> i64:
         return self.amount + self.credit_limit - self.held
 
+    @property
+    def debt(self) -> int:
+        """How far `free` is below zero."""
+        free: int = self.free
+        return max(0, -free)
+
 
 def fee_on(cost: i64, fee: i64) -> i64:
     """Rounded down. The product of the two may be beyond 64 bits."""

@@ -34,6 +34,7 @@ from raftbook.vocabulary.types import (
     TRANSFERS_KEPT_NS,
     VENUE_LEVEL,
     WORK_LEVEL,
+    AdjustmentType,
     Number,
     Role,
     WorkLimits,
@@ -100,9 +101,12 @@ class Funds:
     `transfers` holds, for each account and by reference, what was answered, the oldest first. From feature level 4 on,
     `queue` has those of all accounts, in the order in which they are forgotten. Before, it is None.
     `transfer_counts` says for each asset how many of them were accepted.
+
+    A debt is what an account has free below zero, so it needs no state. Only an adjustment raises one. `_debtors` is
+    an index by asset and account, and `_most_owed` is at least the sum of its debts. Both may still count repaid ones.
     """
 
-    __slots__ = ("assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
+    __slots__ = ("_debtors", "_most_owed", "assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
 
     def __init__(self) -> None:
         self.assets: dict[str, AssetRecord] = {}
@@ -111,14 +115,30 @@ class Funds:
         self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
         self.queue: deque[AnsweredTransfer] | None = None
         self.transfer_counts: dict[str, int] = {}
+        self._debtors: dict[str, dict[str, Balance]] = {}
+        self._most_owed: dict[str, int] = {}
 
     def add_asset(self, record: AssetRecord) -> None:
         self.assets[record.asset] = record
         self.came_in[record.asset] = self.credit[record.asset] = 0
 
     def has_room_for(self, asset: str, amount: int) -> bool:
-        """Whether all balances and credit limits of the asset still fit 64 bits if so much is added."""
-        return self.came_in[asset] + self.credit[asset] + amount <= MAX_INTEGER
+        """Whether all balances, credit limits and debts of the asset still fit 64 bits if so much is added."""
+        room = MAX_INTEGER - self.came_in[asset] - self.credit[asset] - amount
+        return room >= self._most_owed.get(asset, 0) or room >= sum(self.debts(asset).values())
+
+    def note_debt(self, account: str, asset: str, balance: Balance) -> None:
+        """Adds the balance to the index if it has a debt. O(1)."""
+        if balance.debt > 0:
+            self._debtors.setdefault(asset, {})[account] = balance
+            self._most_owed[asset] = self._most_owed.get(asset, 0) + balance.debt
+
+    def debts(self, asset: str) -> dict[str, int]:
+        """The debts in this asset by account, in no fixed order. O(debtors)."""
+        debtors = {name: balance for name, balance in self._debtors.get(asset, {}).items() if balance.free < 0}
+        debts = {name: balance.debt for name, balance in debtors.items()}
+        self._debtors[asset], self._most_owed[asset] = debtors, sum(debts.values())
+        return debts
 
     def balance(self, account: Account, asset: str) -> Balance:
         """What the account has of this asset. O(1)."""
@@ -168,7 +188,7 @@ class Funds:
         for name in sorted(registry.accounts) if account is None else [account]:
             known = registry.accounts.get(name)
             for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
-                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit):
+                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit or balance.held):
                     decimals = self.assets[of_asset].decimals
                     amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
                     found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
@@ -202,7 +222,7 @@ class Adjustments:
         return self._of_trades.get(trade_id)
 
     def latest_like(self, record: AdjustmentRecord) -> AdjustmentRecord | None:
-        """The last correction of the same settlement or question, or the dividend of the same reference. O(1)."""
+        """The last correction of the same settlement or question, or what was paid with this reference. O(1)."""
         return self._latest.get(_subject_of(record))
 
     def keep_correctable(self, contract: Contract, until: int, now: int) -> None:
@@ -218,6 +238,8 @@ class Adjustments:
 
 
 def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
+    if record.adjustment_type is AdjustmentType.PAYMENT:
+        return (record.reference,)
     return record.symbol, record.question, record.asset, record.reference
 
 

@@ -109,9 +109,8 @@ def refusal_in_contract(
     if more <= free:
         return None
     needed, has = decimal_text(more, settlement.quote_decimals), decimal_text(free, settlement.quote_decimals)
-    return Refusal(
-        Reason.INSUFFICIENT_FUNDS, f"the {what} needs {needed} {settlement.quote_asset}, but only {has} is free"
-    )
+    detail = f"the {what} needs {needed} {settlement.quote_asset}, but only {has} is free"
+    return _lacking(settlement, account, SELL, settlement.quote_decimals, detail)
 
 
 def beyond_position(
@@ -151,11 +150,22 @@ def beyond_position(
 
 
 def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:
-    """How much the account has free of what an order of this side holds. O(1)."""
+    """How much the account has free of what an order of this side holds. A debtor has 0. O(1)."""
     balance = None if account is None else account.balances.get(settlement.asset_of(side))
     if balance is None:
         return 0
-    return balance.free
+    free = balance.free
+    if free < 0:
+        return 0
+    return free
+
+
+def _lacking(settlement: Settlement, account: Account | None, side: i64, decimals: int, detail: str) -> Refusal:
+    """The refusal of an order that needs more than is free. It tells a debtor of its debt."""
+    balance = None if account is None else account.balances.get(settlement.asset_of(side))
+    if balance is not None and balance.debt > 0:
+        detail += f"; the account must first pay its debt of {decimal_text(balance.debt, decimals)}"
+    return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
 
 
 def refusal_without_funds(
@@ -175,7 +185,7 @@ def refusal_without_funds(
     else:
         verb = "sells" if side == SELL else "can cost"
         detail = f"the {what} {verb} {decimal_text(needed, decimals)} {asset}, but only {amount} is free"
-    return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
+    return _lacking(settlement, account, side, decimals, detail)
 
 
 def refusal_of_list(

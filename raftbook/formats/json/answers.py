@@ -371,7 +371,8 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
     `transfer` has the `other_account`.
 
     A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
-    `dividend_asset` on which it was paid. Both have an `adjustment_id`.
+    `dividend_asset` on which it was paid. A `payment` has a `reference` and an `explanation`. All three have an
+    `adjustment_id`.
     """
 
     log_index: Index
@@ -391,6 +392,7 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
         "fee_correction",
         "settlement_correction",
         "dividend",
+        "payment",
     ]
     trade_id: OrderId | UnsetType = UNSET
     symbol: Symbol | UnsetType = UNSET

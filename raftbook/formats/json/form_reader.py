@@ -21,10 +21,13 @@ from raftbook.vocabulary.commands import (
     AddNode,
     AddQuestion,
     Command,
+    CorrectPayment,
+    CorrectQuestion,
     CreateKey,
     NewList,
     NewOrder,
     SetAccountLimits,
+    SettleQuestion,
     Uncross,
 )
 from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
@@ -229,17 +232,27 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         values[3] = values[3] or False
     elif command is AddQuestion:
         _check_answers(AddQuestion._make(values))
-    values += [None] * len(OF_NODES.get(command, ()))
+    elif command is SettleQuestion:
+        _check_length(SettleQuestion._make(values), "winners")
+    elif command is CorrectQuestion:
+        _check_length(CorrectQuestion._make(values), "winners")
+    elif command is CorrectPayment and values[2] == values[3]:
+        raise InvalidCommandError("from_account, to_account: they are the same; name two accounts", "to_account")
+    for name in OF_NODES.get(command, ()):
+        values.insert(command._fields.index(name), None)
 
 
 def _check_answers(command: AddQuestion) -> None:
     if not command.answers:
         raise invalid("answers", "none is given", expected_of("answers") or "")
+    _check_length(command, "answers")
+
+
+def _check_length(command: AddQuestion | SettleQuestion | CorrectQuestion, field: str) -> None:
     excess = len(encode_command(command._replace(not_after=MAX_INTEGER))) - MAX_COMMAND_BYTES
     if excess > 0:
-        raise InvalidCommandError(
-            f"answers: the question is {excess} characters too long; use shorter names", "answers"
-        )
+        advice = "use shorter names" if field == "answers" else "check the names, or shorten the explanation"
+        raise InvalidCommandError(f"{field}: the question is {excess} characters too long; {advice}", field)
 
 
 def _admitted(command: Command, conditions: Conditions, admit: Admit | None) -> Command:

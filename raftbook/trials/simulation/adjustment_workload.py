@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import count
 from random import Random
-from typing import Final
+from typing import Any, Final, cast
 
 from raftbook.engine import Exchange, with_trade
 from raftbook.trials.simulation.workload import MONEY, MONEY_DECIMALS
 from raftbook.vocabulary import commands
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce, TradingStatus
+from raftbook.vocabulary.types import DEBTS_LEVEL, Number, OrderType, Side, TimeInForce, TradingStatus
 
 ANSWERS: Final = ("ANN", "BEN", "CAT")
 MAX_POSITION: Final = 30
@@ -53,7 +53,22 @@ class AdjustmentFlow:
             lambda: commands.CorrectSettlement(draw.choice(contracts), Number(draw.choice((0, 7)), 2), _WHY): 2,
             lambda: self._dividend(draw.choice([*exchange.assets])): 2,
         }
-        return draw.choices(list(kinds), list(kinds.values()))[0]()
+        if exchange.feature_level < DEBTS_LEVEL:
+            return draw.choices(list(kinds), list(kinds.values()))[0]()
+        kinds[lambda: self._payment(exchange)] = 2
+        command: Any = draw.choices(list(kinds), list(kinds.values()))[0]()
+        if "winners" in command._fields and draw.random() < 0.3:
+            command = command._replace(winner=None, void=None, winners=tuple(draw.sample(ANSWERS, 2)))
+        if "allow_debt" in command._fields and draw.random() < 0.5:
+            command = command._replace(allow_debt=True)
+        return cast("Command", command)
+
+    def _payment(self, exchange: Exchange) -> commands.CorrectPayment:
+        """Takes a little more than the account has free. A debtor gets its money back."""
+        free = sum(one.free.mantissa for one in exchange.balances(self._account, MONEY))
+        payer, payee = (self._account, "bank") if free >= 0 else ("bank", self._account)
+        amount = Number(abs(free) + (1 if free >= 0 else 100 * 10**MONEY_DECIMALS), MONEY_DECIMALS)
+        return commands.CorrectPayment(MONEY, amount, payer, payee, next(self._names), _WHY)
 
     def _order(self, symbol: str) -> commands.NewOrder:
         draw = self._draw

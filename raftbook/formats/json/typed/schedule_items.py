@@ -154,7 +154,14 @@ FORMATS: Final[Mapping[Items, ItemFormat]] = {
     ),
     ANSWERS: ItemFormat(_read_answer, str, {"type": "string", "pattern": pattern_of(ANSWER.pattern.pattern)}),
 }
-_BY_NAME: Final = {"days": DAYS, "holidays": HOLIDAYS, "phases": PHASES, "offsets": OFFSETS, "answers": ANSWERS}
+_BY_NAME: Final = {
+    "days": DAYS,
+    "holidays": HOLIDAYS,
+    "phases": PHASES,
+    "offsets": OFFSETS,
+    "answers": ANSWERS,
+    "winners": ANSWERS,
+}
 ITEM_FIELDS: Final = tuple(_BY_NAME)
 
 

@@ -1,12 +1,13 @@
 """The naive engine's questions, corrections and dividends (rules 64 to 68).
 
-An adjustment is tried on the real balances, and undone if an account then has less than nothing free.
+An adjustment is tried on the real balances, to see whose debt it raises.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 from fractions import Fraction
+from itertools import product
 from math import floor
 from typing import Any, NamedTuple
 
@@ -19,6 +20,7 @@ from raftbook.trials.simulation.oracle.naive_terms import from_floor, judge_inst
 from raftbook.vocabulary.commands import (
     AddInstrument,
     AddQuestion,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -83,20 +85,20 @@ class NaiveAdjustments:
         """The result of each answer so far."""
         answers = self.answers(command.question)
         refuse_unless(bool(answers), Reason.UNKNOWN_QUESTION)
-        is_answer = f"{command.question}-{command.winner}" in answers
-        refuse_unless(command.winner is None if command.void else is_answer, Reason.INVALID_QUESTION)
+        refuse_unless([command.winner, command.winners, command.void].count(None) == 2, Reason.INVALID_QUESTION)
+        refuse_unless(len(answers.keys() & _winners(command)) == len(_winners(command)), Reason.INVALID_QUESTION)
         return {symbol: contract.settled_at for symbol, contract in answers.items()}
 
     def settle_question(self, command: SettleQuestion) -> None:
         results = self._named_answers(command)
         left = [symbol for symbol, price in results.items() if price is None]
-        won = [symbol for symbol, price in results.items() if price == 100]
-        winner = f"{command.question}-{command.winner}"
-        if not left and won == ([] if command.void else [winner]):
+        won = {symbol for symbol, price in results.items() if price}
+        takers = set(_winners(command)) or results.keys() - self.ruled_out
+        if won == takers and (len(won) > 1 or not command.void):
             for symbol, price in results.items():
                 self._exchange.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price, duplicate=True)
             return
-        refuse_unless(bool(left) if command.void else winner in left, Reason.ALREADY_SETTLED)
+        refuse_unless(bool(left) if command.void else takers <= set(left), Reason.ALREADY_SETTLED)
         refuse_unless(not command.void or len(left) > 1, Reason.INVALID_QUESTION)
         for symbol, price in _shares(left, command).items():
             self.settle_at(symbol, price)
@@ -114,21 +116,40 @@ class NaiveAdjustments:
         self._exchange.tell(AdjustmentEvent, EventKind.ADJUSTMENT_MADE, record, duplicate=True)
 
     def _accept(
-        self, record: AdjustmentRecord, movements: list[_Movement], contract: NaiveContract | None = None
+        self,
+        record: AdjustmentRecord,
+        movements: list[_Movement],
+        allow_debt: bool | None,
+        contract: NaiveContract | None = None,
+        ending: dict[str, int] | None = None,
     ) -> None:
-        """`contract` takes the place of the one of its symbol."""
+        """`contract` takes the place of the one of its symbol. `ending` has first results, by symbol."""
         money = self._money
         refuse_unless(len(self.records) < 50 * self._exchange.closed_orders_kept, Reason.TOO_MANY_ADJUSTMENTS)
         refuse_unless(all(abs(one.amount) <= LARGEST for one in movements), Reason.OUT_OF_RANGE)
+        money.has_adjusted = True
+        owed = money.debts()
         before = money.balances.copy(), money.contracts.copy()
         for one in movements:
             money.balances[one.account, one.asset] += one.amount
         if contract is not None:
             money.contracts[contract.instrument.symbol] = contract
-        is_covered = all(money.free(*key) >= 0 for key in [*money.balances])
-        if not is_covered:
-            money.balances, money.contracts = before
-        refuse_unless(is_covered, Reason.INSUFFICIENT_FUNDS)
+        after, at_once, in_the_end = (money.balances, money.contracts), money.debts(), money.debts()
+        for (symbol, price), (account, asset) in product((ending or {}).items(), [*at_once]):
+            ended = money.contracts[symbol]
+            if ended.instrument.quote_asset == asset and self._exchange.feature_level >= 7:
+                freed = ended.hold(
+                    account, [one for one in self._exchange.live(account) if one.command.symbol == symbol]
+                )
+                position = ended.positions.get(account, 0)
+                at_once[account, asset] -= freed
+                in_the_end[account, asset] -= freed + ended.stake(price, abs(position), buys=position > 0)
+        money.balances, money.contracts = before
+        refuse_unless(allow_debt or not in_the_end - owed, Reason.INSUFFICIENT_FUNDS)
+        for asset in money.assets:
+            if more := sum(debt for (_, other), debt in (at_once - owed).items() if other == asset):
+                money.refuse_too_much_debt(asset, more)
+        money.balances, money.contracts = after
         self.records.append(record)
         self._exchange.tell(AdjustmentEvent, EventKind.ADJUSTMENT_MADE, record)
 
@@ -173,7 +194,7 @@ class NaiveAdjustments:
                 contract.paid[account] = capped(contract.paid[account] - got)
                 live = [order for order in exchange.live(account) if exchange.book_of(order) is book]
                 refuse_unless(contract.position_fits(account, live), Reason.OUT_OF_RANGE)
-        self._accept(record, movements, contract)
+        self._accept(record, movements, command.allow_debt, contract)
         exchange.correction = command
         for role in ("maker", "taker"):
             party = [terms[f"{role}_{name}"] for name in ("account", "order_id", "client_order_id")]
@@ -187,7 +208,11 @@ class NaiveAdjustments:
     def _units_of(self, book: NaiveBook, command: CorrectTrade) -> tuple[int, int]:
         """The price from the floor, and the quantity. It refuses terms that no trade of the instrument can have."""
         instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
-        lacking = {name for name, value in command._asdict().items() if value is None} - {"not_after", "auction"}
+        lacking = {name for name, value in command._asdict().items() if value is None} - {
+            "not_after",
+            "allow_debt",
+            "auction",
+        }
         may_lack: list[set[str]] = [] if instrument.quote_asset is None else [set()]
         may_lack += [{"maker_fee", "taker_fee"}] if contract is None else []
         refuse_unless(lacking - OF_OTHER_TRADES in may_lack, Reason.UNKNOWN_TRADE)
@@ -247,17 +272,28 @@ class NaiveAdjustments:
         new, old = (Number(instrument.floor + one, instrument.price_decimals) for one in (price, former))
         fields = {"explanation": command.explanation, "symbol": command.symbol, "price": new, "former_price": old}
         known = self._last(adjustment_type=AdjustmentType.SETTLEMENT, symbol=command.symbol)
-        self._correct(self._new(AdjustmentType.SETTLEMENT, **fields), known, {command.symbol: price})
+        self._correct(
+            self._new(AdjustmentType.SETTLEMENT, **fields), known, {command.symbol: price}, command.allow_debt
+        )
 
     def correct_question(self, command: CorrectQuestion) -> None:
         answers = self._named_answers(command)
         takers = [symbol for symbol in answers if not command.void or symbol not in self.ruled_out]
         refuse_unless(len(takers) > 1, Reason.INVALID_QUESTION)
         prices = dict.fromkeys(answers, 0) | _shares(takers, command)
-        fields = {"explanation": command.explanation, "question": command.question, "winner": command.winner}
-        self._correct(self._new(AdjustmentType.QUESTION, **fields), self._last(question=command.question), prices)
+        names = tuple(one.removeprefix(f"{command.question}-") for one in answers if one in _winners(command))
+        won = {"winner": names[0] if names else None, "winners": names if names[1:] else None}
+        fields = {"explanation": command.explanation, "question": command.question, **won}
+        self._correct(
+            self._new(AdjustmentType.QUESTION, **fields),
+            self._last(question=command.question),
+            prices,
+            command.allow_debt,
+        )
 
-    def _correct(self, record: AdjustmentRecord, known: AdjustmentRecord | None, prices: dict[str, int]) -> None:
+    def _correct(
+        self, record: AdjustmentRecord, known: AdjustmentRecord | None, prices: dict[str, int], allow_debt: bool | None
+    ) -> None:
         contracts = {symbol: self._money.contracts[symbol] for symbol in prices}
         differing = [symbol for symbol, price in prices.items() if contracts[symbol].settled_at != price]
         if not differing:
@@ -281,16 +317,32 @@ class NaiveAdjustments:
                 )
                 asset = contract.instrument.quote_asset or ""
                 movements.append(_Movement(Cause.SETTLEMENT_CORRECTION, account, asset, new - old, symbol))
-        self._accept(record, movements)
+        self._accept(
+            record, movements, allow_debt, ending={one: prices[one] for one in differing if one not in changed}
+        )
         for symbol in differing:
             self.settle_at(symbol, prices[symbol])
         self._tell_movements(record, movements)
 
-    # Dividends.
+    # Payments and dividends.
+
+    def correct_payment(self, command: CorrectPayment) -> None:
+        asset, amount, payer, payee, reference, explanation, allow_debt, _ = command
+        units = self._money.units(asset, amount)
+        terms = {"asset": asset, "amount": Number(units, self._money.assets[asset]), "reference": reference}
+        terms |= {"from_account": payer, "to_account": payee}
+        if known := self._last(adjustment_type=AdjustmentType.PAYMENT, reference=reference):
+            refuse_unless(known is self._last(**terms), Reason.DUPLICATE_REFERENCE)
+            self._repeat(known)
+            return
+        movements = [_Movement(Cause.PAYMENT, payer, asset, -units), _Movement(Cause.PAYMENT, payee, asset, units)]
+        record = self._new(AdjustmentType.PAYMENT, explanation=explanation, **terms)
+        self._accept(record, movements, allow_debt)
+        self._tell_movements(record, movements)
 
     def pay_dividend(self, command: PayDividend) -> None:
-        asset, amount, paid_asset, payer, reference, _ = command
-        if known := self._last(asset=asset, reference=reference):
+        asset, amount, paid_asset, payer, reference, _, allow_debt = command
+        if known := self._last(adjustment_type=AdjustmentType.DIVIDEND, asset=asset, reference=reference):
             first = value_of(known.amount), known.paid_asset, known.from_account
             refuse_unless(first == (value_of(amount), paid_asset, payer), Reason.DUPLICATE_REFERENCE)
             self._repeat(known)
@@ -306,12 +358,16 @@ class NaiveAdjustments:
         movements.append(_Movement(Cause.DIVIDEND, payer, paid_asset, -sum(one.amount for one in movements)))
         terms = {"asset": asset, "paid_asset": paid_asset, "from_account": payer, "reference": reference}
         record = self._new(AdjustmentType.DIVIDEND, amount=amount.in_lowest_terms(), **terms)
-        self._accept(record, movements)
+        self._accept(record, movements, allow_debt)
         self._tell_movements(record, movements)
 
 
+def _winners(command: SettleQuestion | CorrectQuestion) -> list[str]:
+    return [f"{command.question}-{name}" for name in command.winners or [command.winner] if name]
+
+
 def _shares(symbols: list[str], command: SettleQuestion | CorrectQuestion) -> dict[str, int]:
-    """The hundred ticks are dealt out one by one, to the winner or to all in turn."""
-    takers = symbols if command.void else [f"{command.question}-{command.winner}"]
+    """The hundred ticks are dealt out one by one, to the winners or to all in turn."""
+    takers = [symbol for symbol in symbols if command.void or symbol in _winners(command)]
     dealt = [takers[tick % len(takers)] for tick in range(100)]
     return {symbol: dealt.count(symbol) for symbol in symbols}

@@ -353,6 +353,8 @@ class NaiveExchange(FundedRecords):
                 self.adjustments.correct_settlement(self._book(command.symbol), command)
             case commands.CorrectQuestion():
                 self.adjustments.correct_question(command)
+            case commands.CorrectPayment():
+                self.adjustments.correct_payment(command)
             case commands.PayDividend():
                 self.adjustments.pay_dividend(command)
 

@@ -49,6 +49,7 @@ class NaiveMoney:
         self._transfers: list[_Answered] = []  # The oldest first.
         self.contracts: dict[str, NaiveContract] = {}
         self.settled: list[NaiveContract] = []  # As they were settled.
+        self.has_adjusted = False  # Before that, nobody has a debt.
 
     # What an account has.
 
@@ -59,12 +60,16 @@ class NaiveMoney:
         key = (account, asset)
         return self.balances[key] + self._credit_limits[key] - self._held(account, asset)
 
+    def debts(self) -> Counter[tuple[str, str]]:
+        """By account and asset."""
+        return +Counter({key: -self.free(*key) for key in [*self.balances]}) if self.has_adjusted else Counter()
+
     def told_balances(self) -> list[BalanceRecord]:
         """Of every account and asset where something is not zero."""
         told: list[BalanceRecord] = []
         for key in sorted({*self.balances, *self._credit_limits}):
             balance, limit = self.balances[key], self._credit_limits[key]
-            if balance != 0 or limit != 0:
+            if balance != 0 or limit != 0 or self._held(*key) != 0:
                 amounts = (balance, self._held(*key), limit, self.free(*key))
                 told.append(BalanceRecord(*key, *(Number(amount, self.assets[key[1]]) for amount in amounts)))
         return told
@@ -101,7 +106,9 @@ class NaiveMoney:
 
     def can_sell(self, order: NaiveOrder, quantity: int) -> bool:
         book = self._records.book_of(order)
-        return self.in_base(book, quantity) <= self.free(order.command.account, book.instrument.base_asset or "")
+        return self.in_base(book, quantity) <= max(
+            0, self.free(order.command.account, book.instrument.base_asset or "")
+        )
 
     def _needs(self, order: NaiveOrder) -> int:
         """What the order would hold alone: of the quote asset if it buys, else of the base asset."""
@@ -162,7 +169,8 @@ class NaiveMoney:
             refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
         for asset, amount in self._holds(kept + orders).items():
             key = (account, asset or "")
-            refuse_unless(amount <= self.balances[key] + self._credit_limits[key], Reason.INSUFFICIENT_FUNDS)
+            is_covered = amount <= self.balances[key] + self._credit_limits[key]
+            refuse_unless(is_covered or amount <= self._held(*key), Reason.INSUFFICIENT_FUNDS)
 
     def refuse_beyond_position(self, orders: list[NaiveOrder]) -> None:
         """These orders are new, or stand for the live ones that have their ids."""
@@ -259,9 +267,14 @@ class NaiveMoney:
         return amount
 
     def _refuse_too_much(self, asset: str, more: int) -> None:
-        """All balances and credit limits of an asset together fit 64 bits."""
+        """All balances, credit limits and debts of an asset together fit 64 bits."""
         credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
-        refuse_unless(self._came_in[asset] + credit + more <= LARGEST, Reason.OUT_OF_RANGE)
+        owed = sum(debt for (_, other), debt in self.debts().items() if other == asset)
+        refuse_unless(self._came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
+
+    def refuse_too_much_debt(self, asset: str, more: int) -> None:
+        self._refuse_too_much(asset, more)
+        self._refuse_too_much(asset, more - self._came_in[asset])
 
     def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
         """Whether the command is the copy of one that was accepted. A copy of a refused one is refused again."""
@@ -314,6 +327,7 @@ class NaiveMoney:
             self._came_in[asset] += amount
             self.balances[account, asset] += amount
             return
+        refuse_unless(all(debtor != account for debtor, _ in self.debts()), Reason.INSUFFICIENT_FUNDS)
         refuse_unless(amount <= self.free(account, asset), Reason.INSUFFICIENT_FUNDS)
         self.balances[account, asset] -= amount
         if isinstance(command, Transfer):
@@ -341,7 +355,7 @@ class NaiveMoney:
         limit = self.units(asset, command.credit_limit)
         raised = limit - self._credit_limits[account, asset]
         self._refuse_too_much(asset, raised)
-        refuse_unless(self.free(account, asset) + raised >= 0, Reason.CREDIT_IN_USE)
+        refuse_unless(raised >= 0 or self.free(account, asset) + raised >= 0, Reason.CREDIT_IN_USE)
         self._credit_limits[account, asset] = limit
         told = (self._records.account(account), asset, Number(limit, self.assets[asset]))
         self._records.tell(AccountEvent, EventKind.ACCOUNT_CHANGED, *told)

@@ -231,7 +231,8 @@ COMMAND_ENDPOINTS: Final = (
         "Market",
         """Ends the trading in all answers of a question, and settles them in one step.
 
-        The `winner` gets 1, and the others 0. With `void`, the answers that are left share 1 equally.""",
+        The `winner` gets 1, and the others 0. Several `winners` share 1 equally, and with `void` all answers that are
+        left. If ticks are left over, the answers that were added first get one each.""",
         ("POST", "/v1/questions/{question}/settle"),
         example={"winner": "BEN"},
     ),
@@ -254,11 +255,27 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "correct_question",
         "Corrections",
-        """Gives a question another `winner`, or makes it `void`, up to 30 days after it was settled.
+        """Gives a question another `winner` or `winners`, or makes it `void`, up to 30 days after it was settled.
 
         Each position gets or pays the difference. Answers that were still open are settled.""",
         ("POST", "/v1/questions/{question}/correction"),
         example={"winner": "ANN", "explanation": "Ben was disqualified."},
+    ),
+    *_endpoints(
+        "correct_payment",
+        "Corrections",
+        """Moves money from one account to another. Unlike a transfer, it counts as profit and loss.
+
+        Send a payment again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/payments"),
+        example={
+            "asset": "USD",
+            "amount": "25.00",
+            "from_account": "alice",
+            "to_account": "bank",
+            "reference": "undo-q1-alice",
+            "explanation": "The dividend was mistyped.",
+        },
     ),
     *_endpoints(
         "pay_dividend",

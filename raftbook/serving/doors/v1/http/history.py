@@ -156,7 +156,9 @@ def _ledger_line(line: Line) -> Json:
         "other_account": change.other_account,
     }
     if line.movement is not None:
-        names |= {name: getattr(line.movement, name) for name in ("adjustment_id", "explanation", "dividend_asset")}
+        names |= {name: getattr(line.movement, name) for name in ("adjustment_id", "explanation")}
+        if line.movement.cause is Cause.DIVIDEND:
+            names["dividend_asset"] = line.movement.dividend_asset
     return json | {name: value for name, value in names.items() if value is not None}
 
 

@@ -70,7 +70,14 @@ _FROM_ORDER: Final = Parameter("from_order_id", {"type": "string"}, f"From the {
 _TAG: Final = "Shards"
 _ORIGIN: Final = re.compile(r"([a-z0-9-]{1,24}):([A-Za-z0-9._:\-]{1,64})", re.ASCII)
 _CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
-_OF_ONE_VENUE: Final = ("add_question", "settle_question", "correct_trade", "correct_question", "pay_dividend")
+_OF_ONE_VENUE: Final = (
+    "add_question",
+    "settle_question",
+    "correct_trade",
+    "correct_question",
+    "correct_payment",
+    "pay_dividend",
+)
 _ADDED_UP: Final = ("submissions_executed", "orders_accepted", "trades_executed")
 
 

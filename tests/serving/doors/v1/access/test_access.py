@@ -109,6 +109,7 @@ NEEDED = {
     "GET /v1/adjustments": Role.ADMIN,
     "GET /v1/dry-run": Role.ADMIN,
     "POST /v1/dividends": Role.ADMIN,
+    "POST /v1/payments": Role.ADMIN,
     "POST /v1/instruments/{symbol}/correction": Role.ADMIN,
     "POST /v1/questions": Role.ADMIN,
     "POST /v1/questions/{question}/correction": Role.ADMIN,
