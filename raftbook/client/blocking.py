@@ -402,6 +402,7 @@ class SyncClient(Blocking[RaftbookClient]):
     correct_trade = blocking(RaftbookClient.correct_trade)
     correct_settlement = blocking(RaftbookClient.correct_settlement)
     correct_question = blocking(RaftbookClient.correct_question)
+    correct_payment = blocking(RaftbookClient.correct_payment)
     pay_dividend = blocking(RaftbookClient.pay_dividend)
     set_limits = blocking(RaftbookClient.set_limits)
     clear_book = blocking(RaftbookClient.clear_book)

@@ -481,32 +481,76 @@ class RaftbookClient:
         rules = _named(self_trades=self_trades, max_position=max_position)
         return await self.submit({"op": "add_question", **names, "answers": answers, **fees, **rules})
 
-    async def settle_question(self, question: str, *, winner: str | None = None, void: bool = False) -> Report:
-        """Ends the trading in all answers, and settles them. The `winner` gets 1. With `void`, they share equally."""
-        return await self.submit({"op": "settle_question", **_result(question, winner, void)})
+    async def settle_question(
+        self, question: str, *, winner: str | None = None, winners: Sequence[str] | None = None, void: bool = False
+    ) -> Report:
+        """Ends the trading in all answers, and settles them. The `winner` gets 1.
 
-    async def correct_trade(self, trade_id: int, *, explanation: str) -> Report:
-        """Takes a trade back, with its fees. Both sides can read the `explanation`. A trade is taken back only once."""
-        return await self.submit({"op": "correct_trade", "trade_id": trade_id, **texts(explanation=explanation)})
+        Several `winners` share it equally, and with `void` all answers.
+        """
+        return await self.submit({"op": "settle_question", **_result(question, winner, winners, void)})
 
-    async def correct_settlement(self, symbol: str, price: NumberLike, *, explanation: str) -> Report:
+    async def correct_trade(self, trade_id: int, *, explanation: str, allow_debt: bool = False) -> Report:
+        """Takes a trade back, with its fees. Both sides can read the `explanation`. A trade is taken back only once.
+
+        With `allow_debt`, an account may fall below its credit. Every correction has this option.
+        """
+        return await self._adjust("correct_trade", allow_debt, trade_id=trade_id, **texts(explanation=explanation))
+
+    async def correct_settlement(
+        self, symbol: str, price: NumberLike, *, explanation: str, allow_debt: bool = False
+    ) -> Report:
         """Gives a contract another result, within 30 days. Each position gets or pays the difference."""
         names = texts(symbol=symbol, explanation=explanation)
-        return await self.submit({"op": "correct_settlement", **names, "price": price})
+        return await self._adjust("correct_settlement", allow_debt, **names, price=price)
 
     async def correct_question(
-        self, question: str, *, winner: str | None = None, void: bool = False, explanation: str
+        self,
+        question: str,
+        *,
+        winner: str | None = None,
+        winners: Sequence[str] | None = None,
+        void: bool = False,
+        explanation: str,
+        allow_debt: bool = False,
     ) -> Report:
-        """Gives a question another `winner`, or makes it `void`, within 30 days."""
-        result = _result(question, winner, void)
-        return await self.submit({"op": "correct_question", **result, **texts(explanation=explanation)})
+        """Gives a question another `winner` or `winners`, or makes it `void`, within 30 days."""
+        result = _result(question, winner, winners, void)
+        return await self._adjust("correct_question", allow_debt, **result, **texts(explanation=explanation))
+
+    async def correct_payment(
+        self,
+        amount: NumberLike,
+        asset: str,
+        *,
+        from_account: str,
+        to_account: str,
+        reference: str,
+        explanation: str,
+        allow_debt: bool = False,
+    ) -> Report:
+        """Moves money between two accounts, as profit and loss. The same `reference` counts once."""
+        accounts = texts(from_account=from_account, to_account=to_account)
+        names = texts(asset=asset, reference=reference, explanation=explanation)
+        return await self._adjust("correct_payment", allow_debt, **accounts, **names, amount=amount)
 
     async def pay_dividend(
-        self, asset: str, amount: NumberLike, paid_asset: str, *, from_account: str, reference: str
+        self,
+        asset: str,
+        amount: NumberLike,
+        paid_asset: str,
+        *,
+        from_account: str,
+        reference: str,
+        allow_debt: bool = False,
     ) -> Report:
         """Pays each account `amount` of `paid_asset` for each unit of `asset`. The same `reference` counts once."""
         names = texts(asset=asset, paid_asset=paid_asset, from_account=from_account, reference=reference)
-        return await self.submit({"op": "pay_dividend", **names, "amount": amount})
+        return await self._adjust("pay_dividend", allow_debt, **names, amount=amount)
+
+    async def _adjust(self, op: str, allow_debt: bool, /, **fields: object) -> Report:
+        """Sends `allow_debt` only if it is set, since a node of an earlier release refuses the field."""
+        return await self.submit({"op": op, **fields, **({"allow_debt": allow_debt} if allow_debt else {})})
 
     async def set_limits(
         self,
@@ -872,7 +916,12 @@ class RaftbookClient:
 
     async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
         """Returns all corrections and dividends, oldest first. Requires an admin key."""
-        return await self._all_pages("/v1/adjustments", read, sort="oldest")
+        try:
+            return await self._all_pages("/v1/adjustments", read, sort="oldest", payments="true")
+        except ProblemError as problem:
+            if problem.members.get("field") != "payments":
+                raise
+        return await self._all_pages("/v1/adjustments", read, sort="oldest")  # An earlier release has no payments.
 
     async def dry_run(self, command: Mapping[str, object], **read: Unpack[ReadOptions]) -> DryRun:
         """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
@@ -885,6 +934,8 @@ class RaftbookClient:
             for name, value in command.items()
             if value is not None and name not in ("explanation", "valid_for_s", "not_after")
         }
+        if isinstance(winners := command.get("winners"), list | tuple):
+            fields["winners"] = ",".join(winners)
         return cast("DryRun", document_of(await self._read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS))))
 
     async def positions(
@@ -1240,7 +1291,11 @@ def _named(**fields: object) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _result(question: str, winner: str | None, void: bool) -> dict[str, object]:
+def _result(question: str, winner: str | None, winners: Sequence[str] | None, void: bool) -> dict[str, object]:
+    if winners is not None:
+        if winner is not None or void or isinstance(winners, str) or not winners:
+            raise ValueError("winners must be a list of answers, without winner and void")
+        return {**texts(question=question), "winners": list(winners)}
     if (winner is not None) == void:
         raise ValueError("give either winner or void=True")
     return {**texts(question=question), **({"void": True} if void else texts(winner=winner))}

@@ -293,7 +293,8 @@ class LedgerLine(TypedDict):
     `transfer` has the `other_account`.
 
     A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
-    `dividend_asset` on which it was paid. Both have an `adjustment_id`.
+    `dividend_asset` on which it was paid. A `payment` has a `reference` and an `explanation`. All three have an
+    `adjustment_id`.
     """
 
     log_index: int
@@ -313,6 +314,7 @@ class LedgerLine(TypedDict):
         "fee_correction",
         "settlement_correction",
         "dividend",
+        "payment",
     ]
     trade_id: NotRequired[int]
     symbol: NotRequired[str]
@@ -609,6 +611,9 @@ class Adjustment(TypedDict):
     | `settlement`      | `explanation`, `symbol`, `price`, `former_price`             |
     | `question`        | `explanation`, `question`; `winner` unless it is void        |
     | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
+    | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
+
+    If several answers share the win, `winners` has them all, and `winner` is the first.
     """
 
     adjustment_id: int
@@ -627,6 +632,8 @@ class Adjustment(TypedDict):
     paid_asset: NotRequired[str]
     from_account: NotRequired[str]
     reference: NotRequired[str]
+    to_account: NotRequired[str]
+    winners: NotRequired[list[Any]]
 
 
 class QuestionAnswer(TypedDict):
@@ -642,13 +649,17 @@ class QuestionAnswer(TypedDict):
 
 
 class Question(TypedDict):
-    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`."""
+    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`.
+
+    If several answers share the win, `winners` has them all, and `winner` is the first.
+    """
 
     question: str
     title: str
     quote_asset: str
     status: Literal["open", "settled", "void"]
     winner: NotRequired[str]
+    winners: NotRequired[list[str]]
     answers: list[QuestionAnswer]
 
 
@@ -682,6 +693,9 @@ class DryRun(TypedDict):
 
     `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
     Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+
+    With `allow_debt`, the shortfalls become debts, including what these accounts owe already. `debts` then has their
+    sum by asset, which the venue risks if all `debtor_orders` fill. These orders stay; they also end at the `limit`.
     """
 
     outcome: Literal["possible", "duplicate", "refused"]
@@ -693,6 +707,9 @@ class DryRun(TypedDict):
     amounts: list[AccountAmount]
     shortfall_count: int
     shortfalls: list[AccountAmount]
+    debts: NotRequired[dict[str, str]]
+    debtor_order_count: NotRequired[int]
+    debtor_orders: NotRequired[list[Order]]
 
 
 class AccountSummary(TypedDict):
@@ -730,6 +747,8 @@ class AssetTotals(TypedDict):
     `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
     less the rebates. They come from the node's history, and are null if that had a gap, is not converted from an
     earlier format, or does not answer. During trading, they may be a few entries older than the other figures.
+
+    If accounts have less than nothing free, `debts` is the sum, and `debtors` has the largest 1,000.
     """
 
     asset: str
@@ -739,6 +758,8 @@ class AssetTotals(TypedDict):
     credit_limits: str
     fee_balances: str
     fees_earned: str | None
+    debts: NotRequired[str]
+    debtors: NotRequired[list[AccountAmount]]
 
 
 class AccountValue(TypedDict):
@@ -803,6 +824,7 @@ class OperatorNeed(TypedDict):
         "upgrade_unfinished",
         "fix_reports_lost",
         "near_cap",
+        "debts",
         "job_fails",
         "unchecked",
     ]
@@ -1175,6 +1197,7 @@ class Event(TypedDict, total=False):
     corrected_price: str
     winner: str
     void: bool
+    winners: list[Any]
     adjustment_id: int
     adjustment_type: str
     made_at: int
@@ -1182,6 +1205,7 @@ class Event(TypedDict, total=False):
     former_price: str
     paid_asset: str
     from_account: str
+    allow_debt: bool
     trade_log_index: int
     trade_price: str
     trade_quantity: str

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
+from raftbook.engine.instrument.amounts import decimal_text
 from raftbook.queries import State
+from raftbook.queries.attention import need
 from raftbook.vocabulary.records import AccountRecord, BalanceRecord, UsageRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS
 
@@ -76,6 +78,24 @@ def key_ids_by_account(state: State) -> dict[str, list[str]]:
             found[account] += [key.key_id] if key.revoked_at is None else []
     found.pop(ALL_ACCOUNTS, None)
     return found
+
+
+def debts_in(state: State, asset: str) -> Counter[str]:
+    """What each debtor owes, in units. They are sorted by name. O(debtors log debtors)."""
+    return Counter(dict(sorted(state.exchange.funds.debts(asset).items())))
+
+
+def debt_needs(state: State) -> Iterator[dict[str, str]]:
+    """Yields a need for each asset that is owed. It names the largest debtors."""
+    for asset, decimals in state.exchange.assets.values():
+        if debts := debts_in(state, asset):
+            named = [f"{name} owes {decimal_text(units, decimals)}" for name, units in debts.most_common(10)]
+            more = f", and {len(debts) - len(named):,} more" if len(debts) > len(named) else ""
+            detail = (
+                f"debts of {decimal_text(debts.total(), decimals)} {asset}: {', '.join(named)}{more}; collect them, "
+                "cancel the debtors' orders, or pay them yourself with `raftbook correct payment`"
+            )
+            yield need("debts", detail)
 
 
 class MoneyTotals(NamedTuple):

@@ -18,11 +18,11 @@ from raftbook.engine.adjustments import (
 )
 from raftbook.engine.contracts import answers_of
 from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.questions import settlement_prices
+from raftbook.engine.questions import is_void, settlement_prices
 from raftbook.queries import State
-from raftbook.vocabulary.commands import CorrectQuestion, CorrectTrade, SettleQuestion
+from raftbook.vocabulary.commands import CorrectPayment, CorrectQuestion, CorrectTrade, SettleQuestion
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import AdjustmentRecord
 from raftbook.vocabulary.types import Number, Reason
 
@@ -56,6 +56,7 @@ def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade 
 class Outcome(NamedTuple):
     """What a command would do. `amounts` and `shortfalls` have an account, an asset and an amount, and are sorted.
 
+    If it is possible, the `shortfalls` become debts.
     `prices` are the new results of contracts by symbol, counted from the floor.
     """
 
@@ -67,13 +68,18 @@ class Outcome(NamedTuple):
 
 
 def size_of_dry_run(state: State, command: Adjustment | SettleQuestion) -> int:
-    """How many balances or positions `dry_run` may look at."""
-    if isinstance(command, CorrectTrade):
-        return 1
-    accounts = len(state.exchange.registry.accounts)
+    """How many balances, positions or orders `dry_run` and `orders_of_debtors` may look at."""
+    registry = state.exchange.registry
+    orders = len(registry.orders) if _allows_debt(command) else 0
+    if isinstance(command, CorrectTrade | CorrectPayment):
+        return orders + 1
     if isinstance(command, CorrectQuestion | SettleQuestion):
-        return accounts * len(answers_of(state.exchange, command.question))
-    return accounts
+        return orders + len(registry.accounts) * len(answers_of(state.exchange, command.question))
+    return orders + len(registry.accounts)
+
+
+def _allows_debt(command: Adjustment | SettleQuestion) -> bool:
+    return not isinstance(command, SettleQuestion) and bool(command.allow_debt)
 
 
 def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
@@ -94,8 +100,7 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
         return Outcome("refused", plan)
     if plan.is_duplicate if isinstance(plan, Plan) else not plan:
         return Outcome("duplicate")
-    allows_debt = not isinstance(command, SettleQuestion) and bool(command.allow_debt)
-    refusal = refusal_of_plan(exchange, plan, allows_debt) if isinstance(plan, Plan) else None
+    refusal = refusal_of_plan(exchange, plan, _allows_debt(command)) if isinstance(plan, Plan) else None
     if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
         return Outcome("refused", refusal)
     prices, totals = (plan.prices, Counter(plan.totals)) if isinstance(plan, Plan) else (plan, Counter())
@@ -105,7 +110,15 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
         for (account, asset), units in sorted(totals.items())
         if units
     ]
-    if refusal is None:
-        return Outcome("possible", None, [*prices.items()], amounts)
-    assert isinstance(plan, Plan)
-    return Outcome("refused", refusal, [*prices.items()], amounts, shortfalls_of(exchange, plan))
+    shortfalls = shortfalls_of(exchange, plan) if isinstance(plan, Plan) else []
+    return Outcome("possible" if refusal is None else "refused", refusal, [*prices.items()], amounts, shortfalls)
+
+
+def orders_of_debtors(state: State, outcome: Outcome) -> list[OrderState]:
+    """The live orders that the accounts with a shortfall would keep, by account."""
+    ending, names = dict(outcome.prices), dict.fromkeys(account for account, _, _ in outcome.shortfalls)
+    return [order for name in names for order in state.exchange.orders(name) if order.symbol not in ending]
+
+
+def is_void_question(state: State, question: str) -> bool:
+    return is_void(answers_of(state.exchange, question))

@@ -37,6 +37,7 @@ ClusterReason = Literal[
     "upgrade_unfinished",
     "fix_reports_lost",
     "near_cap",
+    "debts",
     "job_fails",
     "unchecked",
 ]

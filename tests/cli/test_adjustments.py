@@ -14,9 +14,11 @@ STEPS = (
     ("correct trade 2 --reason typo", "alice bought 10 RAIN at 0.70 from bob", "alice gets 7.00 USD (trade correction"),
     ("question settle RACE --winner BEN", "bob gets 100.00 USD", "instrument settled RACE-BEN @ 1.00"),
     ("correct settlement RACE --winner ANN --reason recount", "bob pays 100.00 USD", "RACE is won by ANN"),
+    ("correct settlement RACE --winner CAT --winner ANN --reason tie", "alice pays 50.00", "won by ANN and CAT"),
     ("correct settlement RACE --void --reason rain", "RACE-ANN would be settled at 0.34", "RACE is void"),
     ("correct settlement POWER --price -20 --reason meter", "No money moves", "POWER settled at -20.00 instead of 5"),
     ("dividend USD 0.01 USD --from bob --reference q1", "alice gets 100.04 USD", "(dividend, q1 on USD)"),
+    ("correct payment 5 USD --from eve --to bob --reference q1 --reason x --allow-debt", "owe 5.00", "(payment, q1)"),
 )
 
 
@@ -39,6 +41,7 @@ def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
         assert done in " ".join(run(f"{line} -o table", "yes\n").stdout.split())
         again = run(f"{line} -o table")
         assert (again.exit_code, "duplicate" in again.stdout) == (0, True)
+    assert "5.00 eve" in run("money -o table").stdout
     assert "recount" in run("correct list -o table").stdout
     assert "RACE, void: Who wins?" in run("question list -o table").stdout
 
@@ -57,6 +60,11 @@ def test_mistakes_are_told_in_the_words_of_the_command_line(run):
         ("dividend USD 1 USD --from bbo --reference r --dry-run", 1, "did you mean bob"),
         ("dividend USD 1 USD --from bbo --reference r --yes", 1, "did you mean bob"),
         ("dividend USD 1,125 USD --from bob --reference r --yes", 2, "1.125"),
+        ("correct payment 5 USD --from eve --to bob --reference p --reason x", 1, "--allow-debt"),
+        ("correct payment 5 USD --from eve --to bob --reference p --reason x --yes", 1, "--allow-debt"),
+        ("correct payment 5 USD --from bob --to alcie --reference p --reason x --dry-run", 0, "did you mean alice"),
+        ("correct payment 5 USD --from bob --to bob --reference p --reason x", 2, "--from, --to"),
+        ("question settle RACE --winner ANN --winner ANN", 1, "each of the winners once"),
         ("correct trade 1 --reason '  '", 2, "--reason is blank"),
         ("question add RACE --title x --answer A --answer B --quote-asset USD", 1, "`raftbook question list`"),
         ("instrument settle RACE-ANN --price 1", 1, "raftbook question settle"),

@@ -109,6 +109,7 @@ ELSEWHERE = {
     "question add": "tests/cli/test_adjustments.py, with contracts and trades",
     "question settle": "as well",
     "correct trade": "as well",
+    "correct payment": "as well",
     "correct settlement": "as well",
     "dividend": "as well",
     "fix password": "tests/serving/doors/fix/test_door.py, which logs on with it",

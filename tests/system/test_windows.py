@@ -49,6 +49,7 @@ SUCCEED = {
 REFUSED_BY_THE_NODE = {
     "account revoke": (("0123456789abcdef",), "0123456789abcdef"),
     "instrument settle": (("ACME", "--price", "1", "--yes"), "contract"),
+    "correct payment": (("1", "GOLD", "--from", "a", "--to", "b", "--reference", "p", "--reason", "typo"), "GOLD"),
     "correct trade": (("1", "--reason", "typo"), "trade"),
     "correct settlement": (("ACME", "--price", "1", "--reason", "typo"), "contract"),
     "dividend": (("GOLD", "1", "USD", "--from", "alice", "--reference", "q1"), "GOLD"),

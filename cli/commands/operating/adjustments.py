@@ -98,9 +98,8 @@ def _carry_out(
         if "to_account" in fields:
             talk(access, lambda client: warn_of_account(client, fields["to_account"]))
         if tried["outcome"] == "refused":
-            tell(
-                f"it would be refused with {tried['reason']}: {tried['detail'].replace('set allow_debt', 'add --allow-debt')}"
-            )
+            detail = tried["detail"].replace("set allow_debt", "add --allow-debt")
+            tell(f"it would be refused with {tried['reason']}: {detail}")
             raise typer.Exit(ExitCode.FAILED)
         if dry_run:
             return

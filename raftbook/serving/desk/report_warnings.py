@@ -28,6 +28,7 @@ from raftbook.vocabulary.commands import (
     CancelAll,
     CancelOrder,
     Command,
+    CorrectPayment,
     Deposit,
     SetAccountLimits,
     SetAccountStatus,
@@ -45,7 +46,7 @@ MOST_SUGGESTIONS: Final = 3
 """So many warnings of one request name similar accounts. Each search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
-_FUNDING: Final = (Deposit, SetCredit, Transfer)
+_FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
@@ -216,5 +217,5 @@ def _is_cancel(command: Submission) -> bool:
     return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
 
 
-def _receiver(command: Deposit | SetCredit | Transfer) -> str:
-    return command.to_account if isinstance(command, Transfer) else command.account
+def _receiver(command: Deposit | SetCredit | Transfer | CorrectPayment) -> str:
+    return command.to_account if isinstance(command, Transfer | CorrectPayment) else command.account

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from random import Random
 
-from raftbook.engine import CorrectSettlement, CorrectTrade, Number, PayDividend, with_trade
+from raftbook.engine import CorrectPayment, CorrectSettlement, CorrectTrade, Number, PayDividend, with_trade
 from tests.engine.script_commands import parse_command
 from tests.records.history.played import Played
 
@@ -93,7 +93,10 @@ class _AdjustedFlow(MoneyFlow):
             CorrectTrade(trade.trade_id, "typo"), trade, self.played.exchange.instruments[trade.symbol]
         )
         dividend = PayDividend("ACME", Number(3, 3), choice(("USD", "COIN")), choice(TRADERS), reference)
-        return choice((*[taken_back] * 4, dividend, CorrectSettlement("POWER", Number(choice((1, 2, 3)), 0), "typo")))
+        payment = CorrectPayment("USD", Number(7, 0), "debtor", choice(TRADERS), reference, "typo", allow_debt=True)
+        return choice(
+            (*[taken_back] * 4, dividend, payment, CorrectSettlement("POWER", Number(choice((1, 2, 3)), 0), "typo"))
+        )
 
 
 @cache

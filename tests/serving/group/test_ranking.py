@@ -131,3 +131,6 @@ async def test_adjustments_are_profit_or_loss_and_a_corrected_trade_sets_no_pric
         {"op": "correct_settlement", "symbol": "RAIN", "price": "0", "explanation": "it was dry"},
         {"op": "pay_dividend", **dividend},
     ) == [("ben", "114.00", "14.00"), ("ann", "986.00", "-14.00")]
+    back = {"asset": "USD", "amount": "9", "from_account": "ben", "to_account": "ann", "reference": "q1"}
+    undone = await after({"op": "correct_payment", **back, "explanation": "the dividend was mistyped"})
+    assert undone == [("ben", "105.00", "5.00"), ("ann", "995.00", "-5.00")]

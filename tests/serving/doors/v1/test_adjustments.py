@@ -125,6 +125,24 @@ async def test_a_dry_run_names_who_lacks_what_and_refuses_bad_fields(http):
         assert (await http.get(f"/v1/dry-run?{query}")).json()["code"] == "malformed"
 
 
+async def test_a_debt_is_shown_before_it_is_made_and_until_it_is_paid(http):
+    await enter(http, *CONTRACTS, trade("RAIN", "0.70", "10")[1])
+    payment = {"op": "correct_payment", "asset": "USD", "amount": "10000", "reference": "p", "allow_debt": True}
+    payment |= {"from_account": "alice", "to_account": "bob"}
+    (order,), (before,) = await read(http, "/v1/orders"), await read(http, "/v1/balances", account="alice")
+    tried, owed = await read(http, "/v1/dry-run", **payment), before["held"]
+    assert (tried["outcome"], tried["debts"], tried["debtor_orders"]) == ("possible", {"USD": owed}, [order])
+    await enter(http, payment | WHY)
+    assert await read(http, "/v1/balances", account="alice") == [before | {"balance": "0.00", "free": f"-{owed}"}]
+    (money,), (need,) = await read(http, "/v1/money"), await read(http, "/v1/needs")
+    assert (money["debts"], money["debtors"]) == (owed, tried["shortfalls"])
+    assert f"alice owes {owed};" in need["detail"]
+    assert await read(http, "/v1/adjustments") == []  # The command line of 0.5.0 fails on a payment.
+    assert (await read(http, "/v1/adjustments", payments=True))[0]["to_account"] == "bob"
+    await enter(http, {"op": "cancel_all", "account": "alice"})
+    assert (await read(http, "/v1/needs"), "debts" in (await read(http, "/v1/money"))[0]) == ([], False)
+
+
 async def test_adjustments_come_in_pages(http):
     await enter(http, *CONTRACTS, *({**DIVIDEND, "reference": f"r{number}"} for number in range(3)))
     for sort, expected in (("newest", [3, 2, 1]), ("oldest", [1, 2, 3])):
@@ -143,6 +161,11 @@ async def test_a_question_has_its_prices_and_its_result(http):
     assert await read(http, "/v1/questions", question="CUP") == []
     (race,) = await read(http, "/v1/questions", question="RACE")
     assert (race["status"], [one["settlement_price"] for one in race["answers"]]) == ("void", ["0.34", "0.33", "0.33"])
+    await enter(http, {"op": "correct_question", "question": "RACE", "winners": ["CAT", "BEN"], **WHY})
+    (race,) = await read(http, "/v1/questions")
+    assert (race["status"], race["winner"], race["winners"]) == ("settled", "BEN", ["BEN", "CAT"])
+    too_long = await http.post("/v1/questions/RACE/settle", json={"winners": [f"{one:024}" for one in range(64)]})
+    assert (too_long.status_code, too_long.json()["field"]) == (400, "winners")
 
 
 def test_the_client_has_a_method_for_each_in_memory():
@@ -162,6 +185,11 @@ def test_the_client_has_a_method_for_each_in_memory():
         kinds = [one["adjustment_type"] for one in exchange.adjustments()]
         assert (kinds, exchange.questions()[-1]["winner"]) == (["trade", "question", "settlement", "dividend"], "ANN")
         assert exchange.balances(account="alice")[0]["balance"] == "1017.07"
+        exchange.correct_question("CUP", winners=["ANN", "BEN"], **WHY)
+        exchange.correct_payment(
+            2000, "USD", from_account="alice", to_account="bob", reference="p", allow_debt=True, **WHY
+        )
+        assert (exchange.money()[0]["debts"], exchange.adjustments()[-1]["amount"]) == ("987.93", "2000.00")
         with pytest.raises(ValueError, match="either winner or void"):
             exchange.settle_question("CUP")
         with pytest.raises(ProblemError, match="no trade 3"):

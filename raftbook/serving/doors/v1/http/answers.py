@@ -16,6 +16,7 @@ from raftbook.formats.json.answers import (
     Fill,
     LedgerLine,
     Level,
+    Order,
     Position,
     PositionSettled,
     ReasonWord,
@@ -331,13 +332,17 @@ class QuestionAnswer(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Question(Struct, kw_only=True, forbid_unknown_fields=True):
-    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`."""
+    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`.
+
+    If several answers share the win, `winners` has them all, and `winner` is the first.
+    """
 
     question: str
     title: str
     quote_asset: Asset
     status: Literal["open", "settled", "void"]
     winner: str | UnsetType = UNSET
+    winners: list[str] | UnsetType = UNSET
     answers: list[QuestionAnswer]
 
 
@@ -371,6 +376,9 @@ class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
     Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+
+    With `allow_debt`, the shortfalls become debts, including what these accounts owe already. `debts` then has their
+    sum by asset, which the venue risks if all `debtor_orders` fill. These orders stay; they also end at the `limit`.
     """
 
     outcome: Literal["possible", "duplicate", "refused"]
@@ -382,6 +390,9 @@ class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
     amounts: list[AccountAmount]
     shortfall_count: Index
     shortfalls: list[AccountAmount]
+    debts: dict[str, DecimalText] | UnsetType = UNSET
+    debtor_order_count: Index | UnsetType = UNSET
+    debtor_orders: list[Order] | UnsetType = UNSET
 
 
 class AccountSummary(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -467,6 +478,8 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     `fee_balances` is the part of the balances that the fee accounts have. `fees_earned` are the fees of all trades,
     less the rebates. They come from the node's history, and are null if that had a gap, is not converted from an
     earlier format, or does not answer. During trading, they may be a few entries older than the other figures.
+
+    If accounts have less than nothing free, `debts` is the sum, and `debtors` has the largest 1,000.
     """
 
     asset: Asset
@@ -476,6 +489,8 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     credit_limits: DecimalText
     fee_balances: SignedDecimalText
     fees_earned: SignedDecimalText | None
+    debts: DecimalText | UnsetType = UNSET
+    debtors: list[AccountAmount] | UnsetType = UNSET
 
 
 class Alive(Struct, kw_only=True, forbid_unknown_fields=True):

@@ -6,11 +6,18 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftbook.formats.json import Json, command_from_fields, record_to_json
+from raftbook.formats.json import Json, command_from_fields, order_to_json, record_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.queries import State
-from raftbook.queries.adjustments import Outcome, adjustments_of, dry_run, size_of_dry_run
+from raftbook.queries.adjustments import (
+    Outcome,
+    adjustments_of,
+    dry_run,
+    is_void_question,
+    orders_of_debtors,
+    size_of_dry_run,
+)
 from raftbook.queries.listings import answer_symbols, chosen_questions
 from raftbook.queries.markets import Ticker, result_of, ticker_of
 from raftbook.queries.venue import instruments_of
@@ -35,32 +42,36 @@ from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.commands import (
     COMMANDS,
+    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
     PayDividend,
     SettleQuestion,
 )
-from raftbook.vocabulary.types import WINNING_PRICE, Number, Role, Side
+from raftbook.vocabulary.types import AdjustmentType, Number, Role, Side
 
 _TAG: Final = "Corrections"
 _CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
 _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
+_PAYMENTS: Final = flag_parameter("payments", "Also list payments. Clients of release 0.5.0 cannot show them.")
 
 _QUESTIONS_AT_ONCE: Final = 8
 """Each may have many answers."""
-_TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, PayDividend, SettleQuestion)
+_TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, CorrectPayment, PayDividend, SettleQuestion)
 _OP: Final = choice_parameter("op", "The command.", [op for op, kind in COMMANDS.items() if kind in _TRIED])
 _QUESTION: Final = PATH_PARAMETERS["question"]._replace(required=False)
+_FLAGS: Final = ("void", "allow_debt")
 _FIELDS: Final = (
     PATH_PARAMETERS["trade_id"]._replace(required=False),
     _QUESTION,
     SYMBOL,
     ASSET,
-    flag_parameter("void", "As in the command."),
+    *(flag_parameter(name, "As in the command.") for name in _FLAGS),
+    Parameter("winners", {"type": "string"}, "As in the command, with commas between them."),
     *(
         Parameter(name, {"type": "string"}, "As in the command.")
-        for name in ("price", "winner", "amount", "paid_asset", "from_account", "reference")
+        for name in ("price", "winner", "amount", "paid_asset", "from_account", "to_account", "reference")
     ),
 )
 _ROWS: Final = integer_parameter(
@@ -72,13 +83,16 @@ class AdjustmentHandlers(Handlers):
     @read_endpoint(
         "/v1/adjustments",
         list[documents.Adjustment],
-        query=(SORT, _CURSOR, _LIMIT),
+        query=(SORT, _CURSOR, _LIMIT, _PAYMENTS),
         tag=_TAG,
         headers={CURSOR_HEADER: "If there is more: the `cursor` of the next page."},
         role=Role.ADMIN,
     )
     async def list_adjustments(self, _: Request, query: Query) -> HttpAnswer:
-        """All corrections and dividends. The ledger of an account has the money that they have moved."""
+        """All corrections and dividends. The ledger of an account has the money that they have moved.
+
+        Without `payments`, a page can be short or empty although more follow.
+        """
         log_index = await settle_read(self._desk, query)
         records, cursor, limit = adjustments_of(self._reads.state), query["cursor"], query["limit"]
         if query["sort"] == "oldest":
@@ -86,7 +100,10 @@ class AdjustmentHandlers(Handlers):
         else:
             ids = range(min(cursor or len(records), len(records)), 0, -1)
         headers = {CURSOR_HEADER: str(ids[limit])} if len(ids) > limit else {}
-        return HttpAnswer(Items(ids[:limit], lambda one: record_to_json(records[one - 1])), log_index, headers=headers)
+        page = [records[one - 1] for one in ids[:limit]]
+        if query.get("payments") not in TRUE:
+            page = [record for record in page if record.adjustment_type is not AdjustmentType.PAYMENT]
+        return HttpAnswer(Items(page, record_to_json), log_index, headers=headers)
 
     @read_endpoint(
         "/v1/dry-run",
@@ -104,8 +121,11 @@ class AdjustmentHandlers(Handlers):
         await settle_read(self._desk, query)
         op, caller = query["op"], caller_of(request.scope)
         fields = {one.name: query[one.name] for one in _FIELDS if one.name in query}
-        if fields.pop("void", None) in TRUE:
-            fields["void"] = True
+        for flag in _FLAGS:
+            if fields.pop(flag, None) in TRUE:
+                fields[flag] = True
+        if "winners" in fields:
+            fields["winners"] = fields["winners"].split(",")
         if "explanation" in COMMANDS[op]._fields:
             fields["explanation"] = "dry run"
         given = command_from_fields(op, fields, decimals=self._desk.decimals(caller))
@@ -130,7 +150,7 @@ class AdjustmentHandlers(Handlers):
         async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
             chosen = chosen_questions(reads.state, *filters)
             read = reader_of(chosen, lambda question: _answers(reads.state, question))
-        rows = Parts.of(chosen.names, lambda question: _question(reads.state, question, read(question)))
+        rows = Parts.of(chosen.names, lambda question: _question(reads.state, question, *read(question)))
         return HttpAnswer(rows._replace(at_once=_QUESTIONS_AT_ONCE), reads.state.index)
 
 
@@ -140,6 +160,14 @@ def _outcome_document(state: State, found: Outcome, limit: int) -> Json:
     if found.refusal is not None:
         reason, detail = found.refusal
         document |= {"reason": reason.value, "detail": detail or reason.value.replace("_", " ")}
+    elif found.shortfalls:
+        debts: dict[str, Number] = {}
+        for _, asset, (units, decimals) in found.shortfalls:
+            debts[asset] = Number(units + (debts[asset].mantissa if asset in debts else 0), decimals)
+        orders = orders_of_debtors(state, found)
+        document["debts"] = {asset: number_text(total) for asset, total in debts.items()}
+        document["debtor_order_count"] = len(orders)
+        document["debtor_orders"] = Items(orders[:limit], lambda order: order_to_json(order, instruments))
     return document | {
         "results": [{"symbol": one, "price": price_text(price, instruments[one])} for one, price in found.prices],
         "amount_count": len(found.amounts),
@@ -162,20 +190,21 @@ def _trade_document(command: CorrectTrade) -> Json:
     return {"symbol": command.symbol, "price": price, "quantity": quantity, "buyer": buyer, "seller": seller}
 
 
-def _answers(state: State, question: str) -> list[tuple[str, Ticker, int | None]]:
-    """The symbol, the ticker and the result of each."""
-    return [(symbol, ticker_of(state, symbol), result_of(state, symbol)) for symbol in answer_symbols(state, question)]
+def _answers(state: State, question: str) -> tuple[list[tuple[str, Ticker, int | None]], bool]:
+    """The symbol, the ticker and the result of each, and whether the question is void."""
+    found = [(symbol, ticker_of(state, symbol), result_of(state, symbol)) for symbol in answer_symbols(state, question)]
+    return found, is_void_question(state, question)
 
 
-def _question(state: State, question: str, found: list[tuple[str, Ticker, int | None]]) -> Json:
+def _question(state: State, question: str, found: list[tuple[str, Ticker, int | None]], is_void: bool) -> Json:
     first = instruments_of(state)[found[0][0]]
     results = {symbol[len(question) + 1 :]: result for symbol, _, result in found}
     document: Json = {"question": question, "title": first.title, "quote_asset": first.quote_asset}
-    winner = next((answer for answer, price in results.items() if price == WINNING_PRICE), None)
-    if winner is None:
-        document["status"] = "open" if None in results.values() else "void"
+    winners = [answer for answer, price in results.items() if price]
+    if is_void or not winners:
+        document["status"] = "void" if is_void else "open"
     else:
-        document |= {"status": "settled", "winner": winner}
+        document |= {"status": "settled", "winner": winners[0], **({"winners": winners} if winners[1:] else {})}
     rows = []
     for (symbol, ticker, result), answer in zip(found, results, strict=True):
         bid, ask = (None if level is None else level[0] for level in (ticker.best_bid, ticker.best_ask))

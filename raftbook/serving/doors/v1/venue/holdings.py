@@ -18,6 +18,7 @@ from raftbook.queries.accounts import (
     active_accounts,
     amounts_of,
     balances_of,
+    debts_in,
     key_ids_by_account,
     mentioned_accounts,
     money_totals,
@@ -49,6 +50,7 @@ _ACCOUNTS: Final = integer_parameter(
 )
 _COST_OF_RECORD: Final = 20
 """Writing a record takes as long as looking at so many names."""
+_MOST_DEBTORS: Final = 1_000
 _FEES_TIMEOUT_S: Final = 2.0
 """The totals are answered without the fees earned if the history takes longer."""
 
@@ -146,7 +148,7 @@ class HoldingHandlers(Handlers):
 
     @read_endpoint("/v1/money", list[AssetTotals], tag=_TAG, role=Role.ADMIN)
     async def money(self, _: Request, query: Query) -> Reading:
-        """The totals of each asset: what has come in, where it is, and the fees earned."""
+        """The totals of each asset: what has come in, where it is, the debts, and the fees earned."""
         await settle_read(self._desk, query)
         earned = await self._fees_earned()
 
@@ -154,6 +156,7 @@ class HoldingHandlers(Handlers):
             turn = self._desk.slices.turn
             log_index, amounts = await of_all_accounts(lambda: self._reads.feed, amounts_of, turn)
             assets, totals = list(assets_of(self._reads.state).values()), money_totals(self._reads.state)
+            debts = {asset: debts_in(self._reads.state, asset) for asset, _ in assets}
             for count, of_account in enumerate(amounts.values(), 1):
                 for asset, amount in of_account:
                     totals.balances[asset] += amount
@@ -164,6 +167,7 @@ class HoldingHandlers(Handlers):
                     "asset": asset,
                     **{name: decimal_text(total[asset], decimals) for name, total in totals._asdict().items()},
                     "fees_earned": None if earned is None else decimal_text(earned[asset], decimals),
+                    **_debt_fields(debts[asset], asset, decimals),
                 }
                 for asset, decimals in assets
             ]
@@ -185,3 +189,9 @@ class HoldingHandlers(Handlers):
 
 def _text(record: BalanceRecord | PositionRecord) -> Raw:
     return Raw(record_text(record, {}))
+
+
+def _debt_fields(debts: Counter[str], asset: str, decimals: int) -> dict[str, object]:
+    largest = debts.most_common(_MOST_DEBTORS)
+    debtors = [{"account": name, "asset": asset, "amount": decimal_text(units, decimals)} for name, units in largest]
+    return {"debts": decimal_text(debts.total(), decimals), "debtors": debtors} if debts else {}

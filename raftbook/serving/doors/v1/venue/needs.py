@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import BusyError, NoQuorumError, NotReadyError
+from raftbook.queries.accounts import debt_needs
 from raftbook.queries.attention import Condition, cluster_needs, need, node_needs
 from raftbook.queries.caps import cap_needs
 from raftbook.queries.listings import live_symbols
@@ -54,6 +55,7 @@ class NeedHandlers(Handlers):
 
         A node answers without a majority too. It asks the other nodes about their disks, certificates and histories.
         A node that has not answered a second after `wait_s` is listed as `unchecked`.
+        Only a key for all accounts sees `debts`.
         """
         await settle_read(self._desk, query)
         caller, cluster = caller_of(request.scope), cluster_document(self._service, sees_all=False)
@@ -61,6 +63,7 @@ class NeedHandlers(Handlers):
         found = await asyncio.gather(*(self._needs_at(one, cluster, caller, query["wait_s"]) for one in reachable))
         caller.check_current()  # The key may have been revoked meanwhile.
         found.append([*cap_needs(self._reads.state, self._reads.log_time_now)])
+        found.append([*debt_needs(self._reads.state)] if caller.sees_all else [])
         return with_needs_of_markets(self._desk, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
 
     async def own_needs(self) -> list[dict[str, str]]:
@@ -74,6 +77,7 @@ class NeedHandlers(Handlers):
             *cluster_needs(cluster, {}),
             *node_needs(condition, cluster, reads.log_time_now),
             *cap_needs(reads.state, reads.log_time_now),
+            *debt_needs(reads.state),
             *self._of_markets,
         ]
 

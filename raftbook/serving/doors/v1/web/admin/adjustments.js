@@ -10,6 +10,8 @@ import { sentence } from "../basics/reasons.js";
 
 /** @type {Field} */
 const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts can read it", required: true, isWide: true };
+/** @type {Field} */
+const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", options: { "": "Refuse", yes: "Allow a debt" }, value: "", isWide: true };
 /** No answer can have this name. */
 const VOID = "(void)";
 
@@ -40,18 +42,26 @@ export async function chooseWinner(venue, question, op) {
   const { answers } = known((await venue.read(`/v1/questions?question=${question}`)).find((each) => each.question === question));
   const isFirst = op === "settle_question";
   const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
-  const options = { "": "Choose …", ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };
+  const choices = { ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };
   await askWithDryRun(venue, {
     title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
     text: [
       answers.some((each) => each.settlement_price === undefined) && "This ends the trading in all its answers, and cancels their orders.",
       !isFirst && "Each position gets or pays the difference.",
     ].filter(Boolean).join(" "),
-    fields: [{ name: "winner", label: "Winner", options, value: "", required: true, isWide: true }, ...(isFirst ? [] : [EXPLANATION])],
+    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [] : [EXPLANATION, ALLOW_DEBT])],
     yes: isFirst ? "Settle" : "Correct",
-    commands: ({ winner, ...rest }) => [{ op, question, ...(winner === VOID ? { void: true } : { winner }), ...rest }],
-    done: ({ winner }) => (winner === VOID ? `${question} is void` : `${winner} has won ${question}`),
+    commands: ({ winner, ...rest }) => [{ op, question, ...resultOf(winner), ...rest }],
+    done: ({ winner }) => (String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().join(" and ")}`),
   });
+}
+
+/** The fields of a command for the ticked answers. Raises WrongInput. @param {Values[string]} ticked */
+function resultOf(ticked) {
+  const winners = [ticked].flat().map(String);
+  if (winners.length === 1) return winners[0] === VOID ? { void: true } : { winner: winners[0] };
+  if (winners.length === 0 || winners.includes(VOID)) throw new WrongInput("Choose one or more winners, or only Void.");
+  return { winners };
 }
 
 /** @param {Venue} venue @param {V1.Instrument} listing */
@@ -60,7 +70,7 @@ export function correctResult(venue, { symbol, question }) {
   return askWithDryRun(venue, {
     title: `Correct the result of ${symbol}`,
     text: "Each position gets or pays the difference.",
-    fields: [{ name: "price", label: "Price", isDecimal: true, required: true, isWide: true }, EXPLANATION],
+    fields: [{ name: "price", label: "Price", isDecimal: true, required: true, isWide: true }, EXPLANATION, ALLOW_DEBT],
     yes: "Correct",
     commands: (values) => [{ op: "correct_settlement", symbol, ...values }],
     done: ({ price }) => `${symbol} is settled at ${price}`,
@@ -72,7 +82,7 @@ function takeBack(venue) {
   return askWithDryRun(venue, {
     title: "Take back a trade",
     text: "The effect is that of the opposite trade, and the fees go back. The orders stay as they are. This cannot be undone.",
-    fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION],
+    fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION, ALLOW_DEBT],
     yes: "Take back",
     commands: (values) => [{ op: "correct_trade", ...values }],
     done: (values) => `Trade ${values.trade_id} was taken back`,
@@ -91,10 +101,31 @@ async function payDividend(venue) {
       { name: "amount", label: "Amount for each unit", isDecimal: true, inputmode: "decimal", required: true },
       { name: "paid_asset", label: "Paid in", options, value: "", required: true },
       { name: "reference", label: "Reference", placeholder: "2027-q1", required: true, isWide: true },
+      ALLOW_DEBT,
     ],
     yes: "Pay",
     commands: (values) => [{ op: "pay_dividend", ...values }],
     done: ({ asset }) => `The dividend on ${asset} was paid`,
+  });
+}
+
+/** @param {Venue} venue */
+async function pay(venue) {
+  await askWithDryRun(venue, {
+    title: "Make a payment",
+    text: "Unlike a transfer, it counts as profit and loss. The same reference counts once.",
+    fields: [
+      { name: "amount", label: "Amount", isDecimal: true, inputmode: "decimal", required: true },
+      { name: "asset", label: "Asset", options: { "": "Choose …", ...(await someAssets(venue)) }, value: "", required: true },
+      { name: "from_account", label: "From the account", required: true },
+      { name: "to_account", label: "To the account", required: true },
+      { name: "reference", label: "Reference", required: true, isWide: true },
+      EXPLANATION,
+      ALLOW_DEBT,
+    ],
+    yes: "Pay",
+    commands: (values) => [{ op: "correct_payment", ...values }],
+    done: (values) => `${values.to_account} was paid`,
   });
 }
 
@@ -107,7 +138,9 @@ async function someAssets(venue) {
 
 /** @param {Venue} venue @param {import("./forms.js").Question<Values>} question */
 function askWithDryRun(venue, question) {
-  return ask(venue, { ...question, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
+  /** @param {Values} values */
+  const commands = ({ allow_debt: allows, ...values }) => question.commands(values).map((command) => (allows ? { ...command, allow_debt: true } : command));
+  return ask(venue, { ...question, commands, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
 }
 
 /** @param {Venue} venue @param {Command} command @returns {Promise<Preview>} */
@@ -123,13 +156,15 @@ async function dryRun(venue, { explanation: _, ...command }) {
     ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),
     outcome === "duplicate" && "This was done before, and would change nothing.",
     outcome === "possible" && found.amount_count === 0 && "No money would move.",
-    found.shortfall_count > 0 && "Cancel orders of the accounts that lack money, or give them money or credit.",
+    ...Object.entries(found.debts ?? {}).map(([asset, amount]) => `The venue risks debts of ${grouped(amount)} ${asset}.`),
+    found.debtor_order_count && `The debtors keep ${counted(found.debtor_order_count, "order")}, which can still fill.`,
+    outcome === "refused" && found.shortfall_count > 0 && "Cancel orders of the accounts that lack money, give them money, or allow a debt.",
     outcome === "refused" && found.shortfall_count === 0 && sentence(known(found.detail)),
   ];
   return {
     isPossible: outcome === "possible",
     text: sentences.filter(Boolean).join(" "),
-    tables: [...amountTable("Lacks", found.shortfalls, found.shortfall_count), ...amountTable("Would get", found.amounts, found.amount_count)],
+    tables: [...amountTable(found.debts ? "Would owe" : "Lacks", found.shortfalls, found.shortfall_count), ...amountTable("Would get", found.amounts, found.amount_count)],
   };
 }
 
@@ -162,10 +197,10 @@ export function adjustmentsPanel(venue) {
     empty: "Nothing was corrected, and no dividend was paid.",
   });
   table.node.classList.add("wordy");
-  const tools = [button("Take back a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Pay a dividend", () => payDividend(venue))];
+  const tools = [button("Take back a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
   const more = element("p", { class: "note", hidden: true }, `These are the latest ${MOST_ROWS}. `, element("code", {}, "raftbook correct list"), " has all.");
   const refresh = async () => {
-    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&limit=${MOST_ROWS}`);
+    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&payments=true&limit=${MOST_ROWS}`);
     table.show(document);
     more.hidden = nextCursor === null;
   };
@@ -176,6 +211,7 @@ export function adjustmentsPanel(venue) {
 function inWords({ adjustment_type: type, symbol, price = "", ...made }) {
   if (type === "trade") return `Trade ${made.trade_id} taken back: ${grouped(known(made.quantity))} ${symbol} at ${grouped(price)}`;
   if (type === "settlement") return `Result of ${symbol}: ${grouped(price)} instead of ${grouped(known(made.former_price))}`;
-  if (type === "question") return `Result of ${made.question}: ${made.winner ?? "void"}`;
+  if (type === "question") return `Result of ${made.question}: ${made.winners?.join(" and ") ?? made.winner ?? "void"}`;
+  if (type === "payment") return `Payment of ${grouped(known(made.amount))} ${made.asset} from ${made.from_account} to ${made.to_account}`;
   return `Dividend of ${grouped(known(made.amount))} ${made.paid_asset} for each ${made.asset}, from ${made.from_account}`;
 }

@@ -50,7 +50,7 @@ export function instrumentsView(venue) {
   /** @type {Table<V1.OperatorNeed & {listing?: Listing}>} */
   const needs = new Table({
     columns: [
-      { title: "Where", cell: ({ listing, symbol, node, reason }) => (listing ? named(FOR_ALL_ANSWERS.has(reason) ? { ...listing, symbol: listing.question ?? listing.symbol } : listing) : element("b", {}, symbol ?? node ?? "Cluster")) },
+      { title: "Where", cell: ({ listing, symbol, node, reason }) => (listing ? named(FOR_ALL_ANSWERS.has(reason) ? { ...listing, symbol: listing.question ?? listing.symbol } : listing) : element("b", {}, symbol ?? node ?? (reason === "debts" ? "Accounts" : "Cluster"))) },
       { title: "Why", cell: ({ listing, reason, detail }) => (listing && NEEDS[reason]?.text(listing)) ?? withCommands(detail) },
     ],
     key: ({ symbol, reason, detail }) => (symbol === undefined ? detail : `${symbol} ${reason}`),

@@ -21,6 +21,7 @@ export function moneyView(venue) {
       amounts("Collateral", "collateral"),
       { title: "Check", isNumber: true, cell: check },
       amounts("Credit given", "credit_limits"),
+      amounts("Debts", "debts"),
       amounts("In fee accounts", "fee_balances"),
       amounts("Fees earned", "fees_earned"),
     ],

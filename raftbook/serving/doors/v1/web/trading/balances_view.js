@@ -16,6 +16,7 @@ const CAUSES = {
   trade_correction: ({ symbol }) => `Trade in ${symbol} taken back`,
   fee_correction: ({ symbol }) => `Fee in ${symbol} taken back`,
   settlement_correction: ({ symbol }) => `Result of ${symbol} corrected`,
+  payment: ({ reference }) => `Payment ${reference}`,
   dividend: ({ dividend_asset: asset }) => `Dividend on ${asset}`,
 };
 
