@@ -200,6 +200,13 @@ async def test_a_dividend_is_told_as_a_change_of_the_balance(listener, node):
     assert balances["B"] == [{"a": "COIN", "f": "10", "l": "0"}]
 
 
+async def test_a_debt_is_told_as_less_than_nothing_free(listener, node):
+    payment = {"asset": "COIN", "amount": "3", "from_account": "alice", "to_account": "bob", "reference": "p"}
+    assert (await node.post("/v1/payments", json={**payment, "explanation": "typo", "allow_debt": True})).is_success
+    paid, balances = await listener.events(2)
+    assert (paid["d"], balances["B"]) == ("-3", [{"a": "COIN", "f": "-3", "l": "0"}])
+
+
 async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, service):
     resting = await alice.place("BUY", 1, "5.00")
     async with open_ws(url, service, "alice") as client:

@@ -165,7 +165,7 @@ def test_sums_in_the_units_from_before_a_correction_are_left_out():
 
 def test_it_adds_up_after_corrections_and_dividends():
     """The log is drawn from tests/engine/adjustment_flow.py. A new audit also begins in the middle of it."""
-    (log,) = (log for log in logs() if log.name == "level-6-adjustments")
+    (log,) = (log for log in logs() if log.name == "level-7-adjustments")
     machine = state_machine(log.closed_orders_kept)
     audits, moved = [Audit(machine.exchange)], []
     for index, raw in enumerate(log.raw_entries, 1):

@@ -93,7 +93,9 @@ class _AdjustedFlow(MoneyFlow):
             CorrectTrade(trade.trade_id, "typo"), trade, self.played.exchange.instruments[trade.symbol]
         )
         dividend = PayDividend("ACME", Number(3, 3), choice(("USD", "COIN")), choice(TRADERS), reference)
-        payment = CorrectPayment("USD", Number(7, 0), "debtor", choice(TRADERS), reference, "typo", allow_debt=True)
+        payment = CorrectPayment(
+            "USD", Number(7, 0), choice(TRADERS), choice(TRADERS), reference, "typo", allow_debt=True
+        )
         return choice(
             (*[taken_back] * 4, dividend, payment, CorrectSettlement("POWER", Number(choice((1, 2, 3)), 0), "typo"))
         )

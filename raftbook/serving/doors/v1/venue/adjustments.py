@@ -101,7 +101,7 @@ class AdjustmentHandlers(Handlers):
             ids = range(min(cursor or len(records), len(records)), 0, -1)
         headers = {CURSOR_HEADER: str(ids[limit])} if len(ids) > limit else {}
         page = [records[one - 1] for one in ids[:limit]]
-        if query.get("payments") not in TRUE:
+        if query["payments"] not in TRUE:
             page = [record for record in page if record.adjustment_type is not AdjustmentType.PAYMENT]
         return HttpAnswer(Items(page, record_to_json), log_index, headers=headers)
 

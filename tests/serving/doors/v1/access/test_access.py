@@ -368,3 +368,11 @@ async def test_a_node_without_a_log_does_not_blame_the_key(key):
         answer = await client.get("/v1/cluster")
     assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
     assert "knows no keys; start the other nodes" in answer.json()["detail"]
+
+
+async def test_a_trader_does_not_learn_who_has_debts(admin, alice):
+    payment = {"asset": "GOLD", "amount": "3", "from_account": "bob", "to_account": "bank", "reference": "p"}
+    await admin.post("/v1/assets", json={"asset": "GOLD", "decimals": 0})
+    await admin.post("/v1/payments", json={**payment, "explanation": "typo", "allow_debt": True})
+    assert "bob owes 3" in (await admin.get("/v1/needs")).text
+    assert (await alice.get("/v1/needs")).json() == []
