@@ -71,6 +71,7 @@ TYPES: Final[Mapping[str, Any]] = {
     "ContractResult": http_answers.ContractResult,
     "TradeTerms": http_answers.TradeTerms,
     "DryRun": http_answers.DryRun,
+    "DryRunReport": http_answers.DryRunReport,
     "AccountSummary": http_answers.AccountSummary,
     "Usage": http_answers.Usage,
     "AssetTotals": http_answers.AssetTotals,

@@ -65,6 +65,9 @@ def event_words(event: Json) -> str | None:
     if kind == "adjustment_made":
         words = adjustment_words(event)
         return f"{words} (duplicate: it counts once)" if event.get("duplicate") else words
+    if kind == "trade_broken":
+        last = f"the last price is {event['last_price']}" if event.get("last_price") else "there is no last price"
+        return "trade {trade_id} no longer stands: {symbol} {quantity} @ {price}; ".format_map(event) + last
     if kind == "fill_corrected":
         fill = "{client_order_id} of {account}, {side} {quantity} {symbol} @ {price}".format_map(event)
         return f'fill of trade {event["trade_id"]} taken back: {fill}: "{event["explanation"]}"'
@@ -84,6 +87,8 @@ def subject_lines(tried: Json) -> list[str]:
         lines.append(words.format_map(tried["trade"]))
     for asset, amount in tried.get("debts", {}).items():
         lines.append(f"Accounts would owe {amount} {asset} if their orders fill. The venue risks this amount.")
+    if "warning" in tried:
+        lines.append(f"Warning: {tried['warning']}.")
     return lines
 
 

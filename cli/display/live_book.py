@@ -117,7 +117,6 @@ class LiveLadder:
         self._rate.read(book.sequence, now_s)
         self._note_connection()
         bids, asks = book.depth()
-        last_price = str(self._trades[-1]["price"]) if self._trades else book.last_price
         return LadderFrame(
             symbol=book.symbol,
             bids=bids,
@@ -125,7 +124,7 @@ class LiveLadder:
             sequence=book.sequence,
             log_index=book.log_index,
             status=book.status,
-            last_price=last_price,
+            last_price=book.last_price,
             indication=book.indication,
             trades=tuple(self._trades),
             node=self._node,
@@ -249,7 +248,7 @@ def _first_that_fits(texts: Sequence[Text], width: int) -> Text:
 
 def _direction(trades: Sequence[Mapping[str, Any]]) -> tuple[str, str]:
     """An arrow and a style for the direction of the last price change."""
-    prices = [Decimal(trade["price"]) for trade in trades]
+    prices = [Decimal(trade["price"]) for trade in trades if not trade.get("corrected")]
     for earlier, later in zip(reversed(prices[:-1]), reversed(prices[1:]), strict=True):
         if later != earlier:
             return (" ▲", BID_STYLE) if later > earlier else (" ▼", ASK_STYLE)
@@ -316,7 +315,12 @@ def _trades(trades: Sequence[Mapping[str, Any]], rows: int) -> Table:
     for trade in list(reversed(trades))[: rows - 1]:
         style = "magenta" if trade.get("auction") else STYLES.get(str(trade["taker_side"]), "")
         time = Text(clock_time(int(trade["timestamp"])), style=DIM_STYLE)
-        table.add_row(time, Text(str(trade["price"]), style=style), str(trade["quantity"]))
+        table.add_row(
+            time,
+            Text(str(trade["price"]), style=style),
+            str(trade["quantity"]),
+            style="dim strike" if trade.get("corrected") else None,
+        )
     return table
 
 

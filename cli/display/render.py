@@ -266,8 +266,14 @@ def feed_line(message: Json) -> str:
         for order in message.get("orders", ())
     ]
     trades = [message] if message.get("trade_id") is not None else message.get("trades", ())
-    parts += [f"trade {trade['quantity']} @ {trade['price']} ({trade['taker_side']})" for trade in trades]
-    parts += [event_line(event) for name in ("events", "adjustments") for event in message.get(name, ())]
+    if message["type"] == "update" or "broken_trades" not in message:  # Such a snapshot has no new trades.
+        parts += [
+            f"trade {one['quantity']} @ {one['price']} ({'taken back' if one.get('corrected') else one['taker_side']})"
+            for one in trades
+        ]
+    parts += [
+        event_line(event) for name in ("events", "adjustments", "broken_trades") for event in message.get(name, ())
+    ]
     parts += [f"{one['balance']} {one['asset']}, {one['free']} free" for one in message.get("balances", ())]
     parts += [f"{one['quantity']} {one['symbol']}, profit {one['profit']}" for one in message.get("positions", ())]
     if message.get("status") is not None:

@@ -3,6 +3,8 @@
 It runs them through the engine, with the book that a node shows. So the estimate leaves out hidden quantity, stops of
 other accounts, and commands that the log orders first. The rest is as in a real submission: the instrument's rules and
 status, the account's own orders, the matching, the rights of the key, and how a file is read.
+
+Corrections and dividends depend on all accounts and on the past. So a node tries a file that has one.
 """
 
 from __future__ import annotations
@@ -27,7 +29,8 @@ from cli.files.bulk_submission import LostAnswers, commands_of, default_path, is
 from cli.files.market_view import MarketView, exchange_of, view_for
 from cli.files.matcher import ORIGIN, execute
 from cli.files.order_file import FileCommand, UnreadableLinesError
-from raftbook.errors import InvalidCommandError, NotEnabledError
+from raftbook.engine.adjustments import Adjustment
+from raftbook.errors import InvalidCommandError, NotEnabledError, ProblemError
 from raftbook.formats.json import (
     Conditions,
     Json,
@@ -53,7 +56,8 @@ if TYPE_CHECKING:
 
 CAVEAT: Final = "without hidden quantity, stops of other accounts, and orders that arrive first"
 _REPEATED: Final = "had been entered before and would not be entered again"
-_UNCERTAIN: Final = ("sequence", "log_index", "timestamp", "trade_id", "trailing_since")
+_OF_THE_LOG: Final = ("sequence", "log_index", "timestamp", "made_at", "made_index", "made_event")
+_UNCERTAIN: Final = (*_OF_THE_LOG, "trade_id", "trailing_since")
 """Fields that get their values from the log. An estimate leaves them out."""
 _UNKNOWN_TO_A_DRY_RUN: Final = {
     "reference": "which references were used before",
@@ -265,25 +269,53 @@ def dry_run_file(
         for line, fault in error.faults:
             _print_line({"dry_run": True, **refusal(line, fault)}, output)
         raise WrongUsageError(f"the whole file would be refused: {error}") from error
-    read = {place: _command_of(one, decimals) for place, one in enumerate(entries) if isinstance(one, FileCommand)}
-    dry_run = talk(access, lambda client: _dry_run_of([command for command, _ in read.values()], client, access))
+    lines = [entry for entry in entries if isinstance(entry, FileCommand)]
+    read = [_command_of(line, decimals) for line in lines]
+    if any(isinstance(command, Adjustment) for command, _ in read):
+        tried = iter(talk(access, lambda client: _tried_by_node(lines, client)))
+        caveat = "a node has tried the file on a copy of its state"
+    else:
+        dry_run = talk(access, lambda client: _dry_run_of([command for command, _ in read], client, access))
+        tried = (_tried_here(dry_run, line.line, *one) for line, one in zip(lines, read, strict=True))
+        caveat = f"this is an estimate at log index {dry_run.log_index}, {CAVEAT}"
     counts: Counter[str] = Counter()
     outcome: Mapping[str, Any]
-    for place, entry in enumerate(entries):
+    for entry in entries:
         if isinstance(entry, FileCommand):
-            try:
-                outcome = {**dry_run.try_out(dry_run.admit(*read[place])), "line": entry.line}
-            except InvalidCommandError as error:
-                outcome = refusal(entry.line, error)
+            outcome = {**next(tried), "line": entry.line}
             counts[_REPEATED if is_repeat(entry, outcome) else f"would be {outcome['status']}"] += 1
         else:
             outcome = entry
             counts["would be rejected"] += 1
         _print_line({"dry_run": True, **outcome}, output)
     outcomes = ", ".join(f"{count:,} {words}" for words, count in sorted(counts.items())) or "no commands"
-    tell(f"{outcomes}; nothing was submitted; this is an estimate at log index {dry_run.log_index}, {CAVEAT}")
+    tell(f"{outcomes}; nothing was submitted; {caveat}")
     if counts["would be rejected"]:
         raise typer.Exit(ExitCode.FAILED)
+
+
+def _tried_here(dry_run: DryRun, line: int, command: Command, conditions: Conditions) -> Mapping[str, Any]:
+    try:
+        return dry_run.try_out(dry_run.admit(command, conditions))
+    except InvalidCommandError as error:
+        return refusal(line, error)
+
+
+async def _tried_by_node(lines: Sequence[FileCommand], client: RaftbookClient) -> list[Mapping[str, Any]]:
+    await check_cluster(client)
+    try:
+        reports = await client.dry_run_many(line.document for line in lines)
+    except ProblemError as problem:
+        if problem.status not in (404, 405):
+            raise
+        raise NotEnabledError(
+            "this node's release cannot try a file of corrections; upgrade it, or give --dry-run to `raftbook correct`"
+        ) from problem
+
+    def certain(event: Mapping[str, object]) -> Json:
+        return {name: value for name, value in event.items() if name not in _OF_THE_LOG}
+
+    return [{**one, "log_index": client.log_index, "events": [*map(certain, one["events"])]} for one in reports]
 
 
 async def _all_of(entries: AsyncIterator[_Entry]) -> list[_Entry]:

@@ -133,7 +133,8 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     for symbol in known:
         if symbol in concerned:
             books[symbol] = await client.book(symbol, level=3)
-            last_prices.update([(symbol, trade["price"]) for trade in await client.trades(symbol, limit=1)])
+            tickers = (await client.tickers(symbol=symbol))["tickers"]
+            last_prices |= {one["symbol"]: price for one in tickers if (price := one.get("last_price"))}
     view = MarketView(
         instruments,
         books,

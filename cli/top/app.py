@@ -383,7 +383,7 @@ def _change(market: Json) -> Cell:
     if "day" not in market:
         return ""
     opened = Decimal(market["day"]["open"])
-    change = Decimal(market["day"]["close"]) - opened
+    change = Decimal(market.get("last_price", opened)) - opened
     text = f"{change / opened * 100:+.2f} %" if opened > 0 else f"{change:+f}"
     return text, BID_STYLE if change > 0 else ASK_STYLE if change < 0 else DIM_STYLE
 

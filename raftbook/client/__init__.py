@@ -71,6 +71,7 @@ __all__ = [
     "ContractResult",
     "Day",
     "DryRun",
+    "DryRunReport",
     "Event",
     "Feed",
     "FeedMessage",

@@ -432,6 +432,7 @@ class SyncClient(Blocking[RaftbookClient]):
     questions = blocking(RaftbookClient.questions)
     adjustments = blocking(RaftbookClient.adjustments)
     dry_run = blocking(RaftbookClient.dry_run)
+    dry_run_many = blocking(RaftbookClient.dry_run_many)
     positions = blocking(RaftbookClient.positions)
     accounts = blocking(RaftbookClient.accounts)
     usage = blocking(RaftbookClient.usage)

@@ -8,6 +8,8 @@ from copy import copy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
 
+import msgspec
+
 from raftbook.client.arguments import (
     CommandLike,
     NumberLike,
@@ -67,6 +69,7 @@ if TYPE_CHECKING:
         Changes,
         Cluster,
         DryRun,
+        DryRunReport,
         Event,
         Fill,
         FixSession,
@@ -98,6 +101,7 @@ COMPARE_TIMEOUT_S: Final = 600.0
 ORDERS_PER_PAGE: Final = 10_000
 HISTORY_PER_PAGE: Final = 5_000
 HOLDINGS_PER_PAGE: Final = 5_000
+DRY_RUN_WAIT_S: Final = 120.0
 DRY_RUN_ROWS: Final = 1_000_000
 
 
@@ -490,12 +494,17 @@ class RaftbookClient:
         """
         return await self.submit({"op": "settle_question", **_result(question, winner, winners, void)})
 
-    async def correct_trade(self, trade_id: int, *, explanation: str, allow_debt: bool = False) -> Report:
+    async def correct_trade(
+        self, trade_id: int, *, explanation: str, symbol: str | None = None, allow_debt: bool = False
+    ) -> Report:
         """Takes a trade back, with its fees. Both sides can read the `explanation`. A trade is taken back only once.
 
+        With a `symbol`, a trade of another instrument is refused.
         With `allow_debt`, an account may fall below its credit. Every correction has this option.
         """
-        return await self._adjust("correct_trade", allow_debt, trade_id=trade_id, **texts(explanation=explanation))
+        return await self._adjust(
+            "correct_trade", allow_debt, trade_id=trade_id, **texts(explanation=explanation), **given(symbol=symbol)
+        )
 
     async def correct_settlement(
         self, symbol: str, price: NumberLike, *, explanation: str, allow_debt: bool = False
@@ -937,6 +946,21 @@ class RaftbookClient:
         if isinstance(winners := command.get("winners"), list | tuple):
             fields["winners"] = ",".join(winners)
         return cast("DryRun", document_of(await self._read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS))))
+
+    async def dry_run_many(self, commands: Iterable[Mapping[str, object]]) -> list[DryRunReport]:
+        """Returns what these commands would do now, one after the other. It changes nothing. Requires an admin key.
+
+        They are JSON objects, and must fit into one request: 10,000 by default.
+        """
+        body, fresh = (
+            msgspec.json.encode([{**one} for one in commands], enc_hook=plain),
+            {"consistency": "linearizable"},
+        )
+        await self._choose_node()
+        answer = await read_anywhere(
+            self._http, self._nodes, "/v1/dry-run", fresh, timeout_s=self._timeout_s, wait_s=DRY_RUN_WAIT_S, body=body
+        )
+        return documents_of(answer)
 
     async def positions(
         self, *, account: str | None = None, symbol: str | None = None, **read: Unpack[ReadOptions]

@@ -59,6 +59,8 @@ class FeedMessage(TypedDict, total=False):
     bids: list[list[str]] | list[BookOrder]
     asks: list[list[str]] | list[BookOrder]
     trades: list[Trade]
+    # Trades that were taken back, as `trade_broken`. In the channel `trades`, they come with a snapshot.
+    broken_trades: list[Event]
     # OrderChange in l3 updates, Order in the snapshot of own orders.
     orders: list[OrderChange] | list[Order]
     events: list[Event]
@@ -614,6 +616,9 @@ class Adjustment(TypedDict):
     | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
+
+    From feature level 7 on, `made_index` is its log index, and `made_event` the number of its event in that entry.
+    A `trade` then also has the ids of both orders, and the log index and time of the trade.
     """
 
     adjustment_id: int
@@ -634,6 +639,12 @@ class Adjustment(TypedDict):
     reference: NotRequired[str]
     to_account: NotRequired[str]
     winners: NotRequired[list[Any]]
+    made_index: NotRequired[int]
+    made_event: NotRequired[int]
+    maker_order_id: NotRequired[int]
+    taker_order_id: NotRequired[int]
+    trade_log_index: NotRequired[int]
+    trade_time: NotRequired[int]
 
 
 class QuestionAnswer(TypedDict):
@@ -702,6 +713,7 @@ class DryRun(TypedDict):
     reason: NotRequired[str]
     detail: NotRequired[str]
     trade: NotRequired[TradeTerms]
+    warning: NotRequired[str]
     results: list[ContractResult]
     amount_count: int
     amounts: list[AccountAmount]
@@ -710,6 +722,16 @@ class DryRun(TypedDict):
     debts: NotRequired[dict[str, str]]
     debtor_order_count: NotRequired[int]
     debtor_orders: NotRequired[list[Order]]
+
+
+class DryRunReport(TypedDict):
+    """These fields of the report that a command would get. New ids, sequences and times may differ in the real run."""
+
+    status: Literal["accepted", "rejected"]
+    reason: NotRequired[str]
+    detail: NotRequired[str]
+    warning: NotRequired[str]
+    events: list[Event]
 
 
 class AccountSummary(TypedDict):
@@ -1205,8 +1227,11 @@ class Event(TypedDict, total=False):
     former_price: str
     paid_asset: str
     from_account: str
-    allow_debt: bool
+    made_index: int
+    made_event: int
     trade_log_index: int
+    trade_time: int
+    allow_debt: bool
     trade_price: str
     trade_quantity: str
     previous_trade_id: int

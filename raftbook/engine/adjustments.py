@@ -20,6 +20,7 @@ from raftbook.vocabulary.commands import CorrectPayment, CorrectQuestion, Correc
 from raftbook.vocabulary.events import Fill, FillCorrection
 from raftbook.vocabulary.records import AdjustmentRecord
 from raftbook.vocabulary.types import (
+    BROKEN_TRADES_LEVEL,
     DEBTS_LEVEL,
     MAX_INTEGER,
     POWERS_OF_TEN,
@@ -258,7 +259,10 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
 
 
 def _record(state: State, adjustment_type: AdjustmentType, explanation: str | None) -> AdjustmentRecord:
-    return AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.writer.time, explanation)
+    record = AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.writer.time, explanation)
+    if state.feature_level < BROKEN_TRADES_LEVEL:
+        return record
+    return record._replace(made_index=state.writer.log_index, made_event=state.writer.event_count + 1)
 
 
 # --- Trades ----------------------------------------------------------------------------------------------------------
@@ -306,6 +310,13 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
         price=Number(price + instrument.floor, instrument.price_decimals),
         quantity=Number(quantity, instrument.quantity_decimals),
     )
+    if state.feature_level >= BROKEN_TRADES_LEVEL:
+        record = record._replace(
+            maker_order_id=command.maker_order_id,
+            taker_order_id=command.taker_order_id,
+            trade_log_index=command.trade_log_index,
+            trade_time=command.trade_time,
+        )
     plan = Plan(record)
     plan.contract = contract
     for is_maker in (True, False):

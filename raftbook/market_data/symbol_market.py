@@ -16,7 +16,7 @@ from raftbook.vocabulary.types import TradingStatus
 class SymbolMarket:
     """Book, trading status and auction of one symbol after the event `sequence`.
 
-    `log_index` and `timestamp` are those of this event, `last_price` is the last trade's, None before the first.
+    `log_index` and `timestamp` are those of this event, `last_price` is that of the last trade that stands.
     """
 
     instrument: Instrument
@@ -44,8 +44,8 @@ class SymbolMarket:
 
     def advance(self, update: MarketUpdate) -> None:
         """Apply an update whose orders are in the book already."""
-        if update.trades:
-            self.last_price = update.trades[-1].price
+        if update.sets_last_price:
+            self.last_price = update.last_price
         if update.instrument is not None:
             self.instrument = update.instrument
         if update.status is not None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
-from raftbook.vocabulary.events import Indication, Trade
+from raftbook.vocabulary.events import Indication, Trade, TradeBroken
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
 
@@ -95,3 +97,20 @@ class MarketUpdate(NamedTuple):
     indication: Indication | None = None
     unpriced: UnpricedInterest | None = None
     settlement_price: int | None = None
+    broken_trades: tuple[TradeBroken, ...] = ()
+
+    @property
+    def sets_last_price(self) -> bool:
+        return bool(self.trades or self.broken_trades)
+
+    @property
+    def last_price(self) -> int | None:
+        """The last price after an update that `sets_last_price`. None if no trade stands."""
+        if self.broken_trades and (not self.trades or self.broken_trades[-1].sequence > self.trades[-1].sequence):
+            return self.broken_trades[-1].last_price
+        return self.trades[-1].price
+
+
+def in_sequence(trades: Sequence[Trade], broken: Sequence[TradeBroken]) -> Sequence[Trade | TradeBroken]:
+    """These events of one symbol, as they happened."""
+    return sorted([*trades, *broken], key=attrgetter("sequence")) if broken else trades

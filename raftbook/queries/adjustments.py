@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Sequence
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from raftbook.engine.adjustments import (
     Adjustment,
@@ -17,14 +17,16 @@ from raftbook.engine.adjustments import (
     with_trade,
 )
 from raftbook.engine.contracts import answers_of
-from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.amounts import Refusal, decimal_text
 from raftbook.engine.questions import is_void, settlement_prices
 from raftbook.queries import State
-from raftbook.vocabulary.commands import CorrectPayment, CorrectQuestion, CorrectTrade, SettleQuestion
+from raftbook.vocabulary.commands import Command, CorrectPayment, CorrectQuestion, CorrectTrade, SettleQuestion
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import AdjustmentRecord
-from raftbook.vocabulary.types import Number, Reason
+from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, MAX_INTEGER, Number, Reason
+
+_DIVIDENDS_NAMED: Final = 10
 
 
 def adjustments_of(state: State) -> Sequence[AdjustmentRecord]:
@@ -34,11 +36,47 @@ def adjustments_of(state: State) -> Sequence[AdjustmentRecord]:
 
 def lacks_terms(state: State, command: CorrectTrade) -> bool:
     """Whether the engine needs the terms of the trade. It does not for a trade that was taken back."""
-    return command.symbol is None and state.exchange.adjustments.of_trade(command.trade_id) is None
+    return command.trade_log_index is None and state.exchange.adjustments.of_trade(command.trade_id) is None
 
 
 def with_terms(state: State, command: CorrectTrade, trade: Trade) -> CorrectTrade:
+    if state.exchange.feature_level >= BROKEN_TRADES_LEVEL:
+        command = command._replace(trade_time=trade.timestamp)
     return with_trade(command, trade, state.exchange.instruments[trade.symbol])
+
+
+def symbol_of_trade(state: State, command: CorrectTrade) -> str | None:
+    """For a command that no longer `lacks_terms`."""
+    return (state.exchange.adjustments.of_trade(command.trade_id) or command).symbol
+
+
+def warning_of_dividends(state: State, subject: Command | AdjustmentRecord) -> str | None:
+    """Names the dividends on the assets of a trade, from its log entry until it is taken back. O(log dividends)."""
+    if not isinstance(subject, CorrectTrade | AdjustmentRecord):
+        return None
+    exchange = state.exchange
+    correction = exchange.adjustments.of_trade(subject.trade_id or 0)
+    terms = correction or subject
+    if terms.trade_time is None:
+        return None
+    instrument, since = exchange.instruments[terms.symbol or ""], (terms.trade_time, terms.trade_log_index)
+    until = correction.adjustment_id if correction else MAX_INTEGER
+    named, count = [], 0
+    for asset in (instrument.base_asset, instrument.quote_asset):
+        paid = exchange.adjustments.dividends.get(asset or "", [])
+        first = bisect_left(paid, since, key=lambda one: (one.made_at, one.made_index or 0))
+        end = bisect_left(paid, until, first, key=lambda one: one.adjustment_id)
+        count += end - first
+        for one in paid[first : min(end, first + _DIVIDENDS_NAMED)]:
+            assert one.amount is not None
+            named.append(f"{one.reference} ({decimal_text(*one.amount)} {one.paid_asset} for each {asset})")
+    if not named:
+        return None
+    more = f", and {count - len(named):,} more" if count > len(named) else ""
+    return (
+        f"dividends were paid since trade {terms.trade_id}, and stay with those who got them: "
+        f"{', '.join(named)}{more}; `raftbook correct payment` can move them"
+    )
 
 
 def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade | None:

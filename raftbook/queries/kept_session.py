@@ -6,9 +6,10 @@ from __future__ import annotations
 from typing import Final, final
 
 from raftbook.engine.sessions.session import Session
+from raftbook.engine.state.state import Adjustments
 from raftbook.queries import State
 from raftbook.vocabulary.events import OrderState
-from raftbook.vocabulary.types import SessionType
+from raftbook.vocabulary.types import MAX_INTEGER, SessionType
 
 _SEARCHED_AT_ONCE: Final = 32
 """So many reports are joined for a search. To begin a search takes longer than to search one report."""
@@ -21,9 +22,10 @@ class KeptSession:
     It follows the entries that are applied, but not a snapshot. So find the session again before each use.
     """
 
-    __slots__ = ("_session", "account", "is_drop_copy", "session_id")
+    __slots__ = ("_adjustments", "_session", "account", "is_drop_copy", "session_id")
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, adjustments: Adjustments) -> None:
+        self._adjustments = adjustments
         self._session = session
         self.session_id = session.session_id
         self.account = session.account
@@ -109,7 +111,11 @@ class KeptSession:
             end = begin
         return None
 
-    # The names of its orders.
+    # Its orders.
+
+    def taken_back(self, order_id: int, log_index: int = MAX_INTEGER, event_number: int = 0) -> tuple[int, int]:
+        """See `Adjustments.taken_back`."""
+        return self._adjustments.taken_back(order_id, log_index, event_number)
 
     def order_id_of(self, name: str) -> int | None:
         """The order that has or had this ClOrdID in the session."""
@@ -124,12 +130,12 @@ def _has_any(raw: bytes, marks: list[bytes]) -> bool:
 def find_session(state: State, account: str, suffix: str | None, session_type: SessionType) -> KeptSession | None:
     """The session that a logon names. O(sessions of the account)."""
     session = state.exchange.sessions.find(account, suffix, session_type)
-    return None if session is None else KeptSession(session)
+    return None if session is None else KeptSession(session, state.exchange.adjustments)
 
 
 def session_by_id(state: State, session_id: int) -> KeptSession | None:
     session = state.exchange.sessions.get(session_id)
-    return None if session is None else KeptSession(session)
+    return None if session is None else KeptSession(session, state.exchange.adjustments)
 
 
 def may_create_session(state: State, account: str, session_type: SessionType) -> bool:
@@ -159,6 +165,11 @@ def order_named(state: State, kept: KeptSession, name: str) -> OrderState | None
     exchange = state.exchange
     order_id = kept.order_id_of(name) or exchange.sessions.order_id_of(kept.account, name)
     return exchange.order_by_client_id(kept.account, name) if order_id is None else exchange.order(order_id)
+
+
+def taken_back_of(state: State, order: OrderState) -> tuple[int, int]:
+    """The quantity and the notional of its trades that were taken back."""
+    return state.exchange.adjustments.taken_back(order.order_id)
 
 
 def current_name_of(state: State, order: OrderState) -> str:

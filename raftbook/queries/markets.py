@@ -131,6 +131,16 @@ def has_dropped_trades(state: State, symbol: str) -> bool:
     return state.exchange.books[symbol].has_dropped_trades
 
 
+def last_standing_trade(state: State, symbol: str) -> Trade | None:
+    """The trade that has set the last price, if the book keeps it. Needs feature level 7. O(log trades)."""
+    trade_id = state.exchange.books[symbol].standing.last_id
+    return next((trade for trade in recent_trades(state, symbol, trade_id, 1) if trade.trade_id == trade_id), None)
+
+
+def has_broken_trades(state: State, symbol: str) -> bool:
+    return state.exchange.books[symbol].has_broken_trades
+
+
 def recent_trades(state: State, symbol: str, from_trade_id: int | None = None, limit: int | None = None) -> list[Trade]:
     """Of the `kept_trades`, the latest `limit`, or the first `limit` from `from_trade_id` on."""
     kept, _ = kept_trades(state, symbol)

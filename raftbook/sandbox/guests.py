@@ -96,7 +96,7 @@ class Guests:
             instrument = instrument_from(listed[symbol])
             if listed[symbol]["status"] == TradingStatus.ENDED.label:
                 raise ProblemError(409, "instrument_ended", f"{symbol} has ended, so nobody can trade it")
-            last = await self._last_trade(symbol)
+            last = next(reversed(await self._standing_trades(symbol)), None)
             first = _first_price(price, last, instrument)
             size = None if quantity is None else _size(quantity, instrument)
             self._markets[symbol] = _Market(instrument, first, size, last["trade_id"] if last else 0, self._seed)
@@ -157,7 +157,7 @@ class Guests:
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
         book["log_index"] = client.log_index  # The guard has raised it, so no two steps name their orders alike.
         view = ClientView(instrument, book, orders, holdings, size=market.size, markets=len(self._markets))
-        trades = await client.trades(symbol, limit=_TRADES_READ, **self._fresh())
+        trades = await self._standing_trades(symbol)
         price = market.next_price(trades, view, self._accounts)
         commands = Quoting(view, self._random).step(price, next(iter(self._accounts[1:]), None))
         for account, asset in view.short_of_money.items():
@@ -200,8 +200,9 @@ class Guests:
     async def _instruments(self, symbol: str | None) -> dict[str, dict[str, object]]:
         return {one["symbol"]: dict(one) for one in await self._client.instruments(symbol=symbol)}
 
-    async def _last_trade(self, symbol: str) -> Trade | None:
-        return next(iter(await self._client.trades(symbol, limit=1, **self._fresh())), None)
+    async def _standing_trades(self, symbol: str) -> list[Trade]:
+        latest = await self._client.trades(symbol, limit=_TRADES_READ, **self._fresh())
+        return [trade for trade in latest if not trade.get("corrected")]
 
     def _fresh(self) -> ReadOptions:
         return {"at_least": self._client.log_index}

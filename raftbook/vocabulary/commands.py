@@ -529,7 +529,10 @@ _OF_TRADE: Final = Amount("As the trade has it.", "1", lowest=ANY_NUMBER)
 
 
 class CorrectTrade(NamedTuple):
-    """Takes a trade back, with both fees. The node that takes the command adds the trade's terms from its history."""
+    """Takes a trade back, with both fees. The node that takes the command adds the trade's terms from its history.
+
+    If a client gives a `symbol`, the node refuses a trade of another instrument.
+    """
 
     trade_id: OrderId
     explanation: Explanation
@@ -552,6 +555,7 @@ class CorrectTrade(NamedTuple):
     previous_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
     latest_trade_id: Annotated[OrderId, Added(7)] | None = None
     latest_price: Annotated[Number, _OF_TRADE, Added(7)] | None = None
+    trade_time: Annotated[Time, Added(7)] | None = None
     allow_debt: AllowDebt | None = None
 
 
@@ -752,7 +756,7 @@ In the shortest form, `not_after` is the last field.
 
 OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     AddNode: ("signing_key",),
-    CorrectTrade: tuple(name for name in CorrectTrade._fields[3:] if name != "allow_debt"),
+    CorrectTrade: tuple(name for name in CorrectTrade._fields[4:] if name != "allow_debt"),
 }
 """Only a node sets these fields, so no door may take them from a client."""
 

@@ -16,7 +16,7 @@ import msgspec
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
-from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.codes import NONE, TRADE_BROKEN
 from raftbook.vocabulary.command_bytes import field_count, with_short_orders
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed, NewList, field_counts
 from raftbook.vocabulary.events import (
@@ -28,6 +28,7 @@ from raftbook.vocabulary.events import (
     SessionRejection,
     SessionReport,
     Trade,
+    TradeBroken,
     place_of,
 )
 from raftbook.vocabulary.layouts import stored
@@ -381,6 +382,14 @@ def split_events(raw: bytes, count: int) -> list[bytes]:
 def kind_of(event: bytes) -> int:
     """The number of its kind."""
     return event[3] if event[0] == _ARRAY_16 else event[1]
+
+
+def broken_trades_in(raw: bytes, count: int) -> list[TradeBroken]:
+    """Those among these events. Nearly always, one search of the bytes shows that there are none."""
+    if raw.find(array_head(len(TradeBroken.__struct_fields__)) + encode_plain(TRADE_BROKEN)) < 0:
+        return []
+    found = [event for event in split_events(raw, count) if kind_of(event) == TRADE_BROKEN]
+    return [event for event in decode_events(b"".join(found), len(found)) if isinstance(event, TradeBroken)]
 
 
 def kind_at(raw: bytes, at: i64) -> i64:

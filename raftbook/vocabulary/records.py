@@ -269,6 +269,9 @@ class AdjustmentRecord(NamedTuple):
     | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
+
+    From feature level 7 on, `made_index` is its log index, and `made_event` the number of its event in that entry.
+    A `trade` then also has the ids of both orders, and the log index and time of the trade.
     """
 
     adjustment_id: Count
@@ -289,6 +292,12 @@ class AdjustmentRecord(NamedTuple):
     reference: Reference | None = None
     to_account: Annotated[Account, Added(7)] | None = None
     winners: Annotated[Answers, Added(7)] | None = None
+    made_index: Annotated[Index, Added(7)] | None = None
+    made_event: Annotated[Count, Added(7)] | None = None
+    maker_order_id: Annotated[OrderId, Added(7)] | None = None
+    taker_order_id: Annotated[OrderId, Added(7)] | None = None
+    trade_log_index: Annotated[Index, Added(7)] | None = None
+    trade_time: Annotated[Time, Added(7)] | None = None
 
 
 class SessionRecord(NamedTuple):

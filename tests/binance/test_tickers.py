@@ -98,3 +98,12 @@ async def test_a_status_selects_symbols_and_a_price_band_has_a_reference_price(n
     closed = {"minWithdrawAmount": "0", "depositStatus": False, "withdrawFee": "0", "withdrawStatus": False}
     assert assets == {"COIN": closed, "USD": closed}
     assert await alice.get("../../sapi/v1/asset/assetDetail", asset="USD") == {"USD": closed}
+
+
+async def test_the_last_price_is_that_of_the_last_trade_that_stands(node):
+    await trade(node, 1, "8.00", "2")
+    await trade(node, 2, "13.00")
+    for trade_id, expected in ((2, ["8.00", "2", "0.00", "13.00"]), (1, ["0.00", "0", "0.00", "13.00"])):
+        await node.post("/v1/commands", json=[{"op": "correct_trade", "trade_id": trade_id, "explanation": "A typo"}])
+        day = await get(node, "ticker/24hr", symbol="SPOT")
+        assert [day[name] for name in ("lastPrice", "lastQty", "priceChange", "highPrice")] == expected

@@ -392,6 +392,8 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     await trader.click("#tab-fills")
     await expect(trader.locator("#fill-rows .explanation")).to_have_text(f"Taken back: {TITLE}")
     await expect(answers.nth(1)).not_to_contain_text("8 Yes")
+    await expect(trader.locator("#tape [data-corrected]")).to_have_count(1)
+    await expect(trader.locator("#quote-last, #spread-last")).to_have_text(["\u2013"] * 2)
     await trader.reload()
     await trader.click("#tab-fills")
     await expect(trader.locator("#fill-rows .explanation")).to_have_text(f"Taken back: {TITLE}")

@@ -46,6 +46,46 @@ def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
     assert "RACE, void: Who wins?" in run("question list -o table").stdout
 
 
+def test_a_dry_run_of_a_file_agrees_with_the_real_run(run, tmp_path):
+    why = {"explanation": "A typo"}
+    dividend = {"op": "pay_dividend", "asset": "USD", "amount": "0.01", "paid_asset": "USD", "from_account": "bob"}
+    payment = {
+        "op": "correct_payment",
+        "asset": "USD",
+        "amount": "5",
+        "from_account": "cat",
+        "to_account": "bob",
+        **why,
+    }
+    lines = [
+        {**dividend, "reference": "q1"},
+        {**dividend, "reference": "q1", "amount": "0.02"},
+        {"op": "correct_trade", "trade_id": 2, "symbol": "POWER", **why},
+        *({"op": "correct_trade", "trade_id": trade_id, **why} for trade_id in (2, 2, 9)),
+        *({"op": "correct_settlement", "symbol": "POWER", "price": price, **why} for price in ("7", "7", "5")),
+        {"op": "correct_question", "question": "RACE", "winner": "ANN", **why},
+        {**payment, "reference": "p1"},
+        {**payment, "reference": "p2", "from_account": "alice", "to_account": "cat"},
+        {**payment, "reference": "p3"},
+        {**payment, "reference": "p4", "allow_debt": True},
+    ]
+    (tmp_path / "undo.jsonl").write_text("\n".join(map(json.dumps, lines)))
+    run("question settle RACE --winner BEN --yes")
+    for _ in range(2):  # The second time, most of it was done before.
+        before = run("correct list").stdout
+        dry = run("submit --file undo.jsonl --dry-run")
+        assert "line 14 would be done" in run("submit --file undo.jsonl --dry-run -o table").stdout
+        assert run("correct list").stdout == before
+        real = run("submit --file undo.jsonl")
+        tried, done = ([*map(json.loads, one.stdout.splitlines())] for one in (dry, real))
+        assert [one["line"] for one in tried if one["status"] == "rejected"] == [2, 3, 6, 11]
+        for outcome, report in zip(tried, done, strict=True):
+            for name in ("status", "reason", "detail", "warning"):
+                assert outcome.get(name) == report.get(name)
+            for event, real_event in zip(outcome["events"], report["events"], strict=True):
+                assert event.items() <= real_event.items()
+
+
 def test_mistakes_are_told_in_the_words_of_the_command_line(run):
     for line, code, words in (
         ("correct trade 9 --reason x", 1, "the latest trade has the id 2"),

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from raftbook.engine.sessions.session import Session
+from raftbook.engine.state.state import Adjustments
 from raftbook.queries.kept_session import KeptSession
 from raftbook.vocabulary.types import SessionType
 
@@ -23,4 +24,4 @@ def test_a_search_finds_the_last_kept_report_that_has_a_whole_mark():
             first = draw.randrange(-10, end + 1)
             numbers = range(max(first, session.outbox.first), end)
             found = [number for number in numbers if any(mark in reports[number - 1] for mark in marks)]
-            assert KeptSession(session).last_report_with(marks, first, end) == max(found, default=None)
+            assert KeptSession(session, Adjustments()).last_report_with(marks, first, end) == max(found, default=None)

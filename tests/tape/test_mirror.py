@@ -89,7 +89,7 @@ def messages(feed, positions, symbols):
     for symbol in symbols:
         for channel in (MarketChannel(name, symbol) for name in MARKET_CHANNELS):
             for update in feed.updates_after(symbol, positions.get(symbol, 0)):
-                yield from channel.messages_of(update, channel.instrument(feed))
+                yield from channel.messages_of(update, feed)
             snapshot = channel.snapshot(feed)
             yield snapshot.message, {name: found.values for name, found in snapshot.lists.items()}
 

@@ -39,7 +39,14 @@ _WINNER: Final = "The answer that wins, such as ANN. Repeat it for winners that 
 Winners = Annotated[list[str] | None, typer.Option("--winner", metavar="WINNER", help=_WINNER)]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
 Trade = Annotated[
-    Any, options.fields_of_command(CorrectTrade, "trade_id", explanation=_REASON, trade_id="The id of the trade.")
+    Any,
+    options.fields_of_command(
+        CorrectTrade,
+        "trade_id",
+        explanation=_REASON,
+        trade_id="The id of the trade.",
+        symbol="Refuse a trade of another instrument.",
+    ),
 ]
 Result = Annotated[
     Any, options.fields_of_command(CorrectQuestion, without=("question", "winner", "winners"), explanation=_REASON)

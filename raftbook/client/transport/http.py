@@ -193,7 +193,14 @@ LOOK_AGAIN_S: Final = 5.0
 
 
 async def read_anywhere(
-    http: HttpExchange, nodes: Nodes, path: str, parameters: dict[str, str], *, timeout_s: float, wait_s: float
+    http: HttpExchange,
+    nodes: Nodes,
+    path: str,
+    parameters: dict[str, str],
+    *,
+    timeout_s: float,
+    wait_s: float,
+    body: bytes | None = None,
 ) -> Answer:
     """Returns the first answer of any node. If no node answers, raises one error that covers all of them.
 
@@ -207,7 +214,13 @@ async def read_anywhere(
             patience_s = min(patience_s, FRESHER_TIMEOUT_S)
         try:
             answer = await http.request(
-                url, "GET", path, parameters, timeout_s=patience_s + wait_s, busy_timeout_s=timeout_s
+                url,
+                "POST" if body else "GET",
+                path,
+                parameters,
+                body,
+                timeout_s=patience_s + wait_s,
+                busy_timeout_s=timeout_s,
             )
         except (UnreachableError, ProblemError) as error:
             if not another_may_serve(error):

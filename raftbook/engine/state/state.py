@@ -199,12 +199,16 @@ class Funds:
 class Adjustments:
     """`records` has every correction and dividend, by id. None is forgotten, so none can happen twice."""
 
-    __slots__ = ("_correctable", "_latest", "_of_trades", "previous_trades", "records")
+    __slots__ = ("_correctable", "_latest", "_of_orders", "_of_trades", "dividends", "previous_trades", "records")
 
     def __init__(self) -> None:
         self.records: list[AdjustmentRecord] = []
         self.previous_trades: dict[int, tuple[int, int]] = {}
         """By the id of a trade that was taken back: the id and price of its instrument's trade before it."""
+        self.dividends: dict[str, list[AdjustmentRecord]] = {}
+        """By the asset whose holders were paid."""
+        self._of_orders: dict[int, list[tuple[int, int, int, int]]] = {}
+        """For each broken trade of an order: `made_index`, `made_event`, and the sums of `taken_back` so far."""
         self._of_trades: dict[int, AdjustmentRecord] = {}
         self._latest: dict[tuple[str | None, ...], AdjustmentRecord] = {}
         self._correctable: deque[Contract] = deque()
@@ -216,6 +220,22 @@ class Adjustments:
             self._latest[_subject_of(record)] = record
         else:
             self._of_trades[record.trade_id] = record
+        if record.adjustment_type is AdjustmentType.DIVIDEND:
+            self.dividends.setdefault(record.asset or "", []).append(record)
+        for order_id in (record.maker_order_id, record.taker_order_id):
+            if order_id is not None and record.price is not None and record.quantity is not None:
+                quantity, notional = self.taken_back(order_id)
+                quantity += record.quantity.mantissa
+                notional += record.quantity.mantissa * record.price.mantissa
+                sums = record.made_index or 0, record.made_event or 0, quantity, notional
+                self._of_orders.setdefault(order_id, []).append(sums)
+
+    def taken_back(self, order_id: int, log_index: int = MAX_INTEGER, event_number: int = 0) -> tuple[int, int]:
+        """Quantity and notional of the order's trades that were taken back before this event. Prices count from 0."""
+        sums = self._of_orders.get(order_id)
+        if sums is None or (count := bisect_left(sums, (log_index, event_number))) == 0:
+            return 0, 0
+        return sums[count - 1][2], sums[count - 1][3]
 
     def of_trade(self, trade_id: int) -> AdjustmentRecord | None:
         """The correction that took this trade back. O(1)."""

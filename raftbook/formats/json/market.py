@@ -9,11 +9,11 @@ Market data has no accounts and no client order ids.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING, Final
 
 from raftbook.formats.json.numbers import decimal_text, price_text
-from raftbook.formats.json.views import Json, indication_to_json, instrument_to_json
+from raftbook.formats.json.views import Json, event_to_json, indication_to_json, instrument_to_json
 from raftbook.market_data import MarketUpdate
 from raftbook.market_data.candles import Candle
 from raftbook.vocabulary.events import Trade
@@ -74,10 +74,15 @@ def level3_order_to_json(order: tuple[int, int, int], instrument: Instrument) ->
     }
 
 
-def trades_snapshot_to_json(trades: list[Trade], instrument: Instrument, sequence: int) -> Json:
-    """`trades` are the latest up to the event `sequence`, oldest first."""
+def trades_snapshot_to_json(
+    trades: list[Trade], instrument: Instrument, sequence: int, corrected: Container[int] = ()
+) -> Json:
+    """`trades` are the latest up to the event `sequence`, oldest first. `corrected` has trade ids."""
     json: Json = {"channel": TRADES, "type": "snapshot", "symbol": instrument.symbol, "sequence": sequence}
-    json["trades"] = [public_trade_to_json(trade, instrument) for trade in trades]
+    json["trades"] = [
+        public_trade_to_json(trade, instrument) | ({"corrected": True} if trade.trade_id in corrected else {})
+        for trade in trades
+    ]
     return json
 
 
@@ -132,8 +137,17 @@ def _update_to_json(
         json["indication"] = indication_to_json(update.indication, instrument)
     if update.settlement_price is not None:
         json["settlement_price"] = price_text(update.settlement_price, instrument)
-    if update.trades:
-        json["last_price"] = price_text(update.trades[-1].price, instrument)
+    if update.sets_last_price:
+        json |= last_price_to_json(update, instrument)
+    return json
+
+
+def last_price_to_json(update: MarketUpdate, instrument: Instrument) -> Json:
+    """The last price that the update sets, and the trades that it takes back."""
+    price = update.last_price
+    json: Json = {"last_price": None if price is None else price_text(price, instrument)}
+    if update.broken_trades:
+        json["broken_trades"] = [event_to_json(event, {update.symbol: instrument}) for event in update.broken_trades]
     return json
 
 

@@ -7,6 +7,7 @@ name a channel.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain
@@ -24,6 +25,7 @@ from raftbook.formats.json.market import (
     TRADES,
     bare_update_to_json,
     book_update_to_json,
+    last_price_to_json,
     level3_order_to_json,
     level3_update_to_json,
     level_to_json,
@@ -31,12 +33,14 @@ from raftbook.formats.json.market import (
     trade_update_to_json,
     trades_snapshot_to_json,
 )
+from raftbook.market_data.values import in_sequence
 from raftbook.records.feed.accounts import OF_ADJUSTMENTS, account_event_to_json, concerns_symbol
 from raftbook.records.feed.feed import Feed, FeedEntry
 from raftbook.records.feed.merging import merged
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.tape.blocks import Blocks
 from raftbook.tape.records import encode_books, encode_live_books, size_of_books
+from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import ARCHIVE_LEVEL
@@ -102,7 +106,8 @@ class MarketChannel(NamedTuple):
 
     def trades_snapshot(self, feed: Feed, trades: list[Trade], complete_from: int) -> Message:
         """Trades before the log index `complete_from` may be missing."""
-        message = trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed))
+        corrected = {trade.trade_id for trade in trades if feed.exchange.adjustments.of_trade(trade.trade_id)}
+        message = trades_snapshot_to_json(trades, self.instrument(feed), self.head(feed), corrected)
         is_whole = len(trades) == TRADES_IN_SNAPSHOT and trades[0].log_index >= complete_from
         return message if is_whole or not complete_from else {**message, "complete_from": complete_from}
 
@@ -124,33 +129,49 @@ class MarketChannel(NamedTuple):
     def instrument(self, feed: Feed) -> Instrument:
         return feed.exchange.instruments[self.symbol]
 
-    def messages_of(self, held: FeedUpdate, instrument: Instrument) -> Iterable[Message]:
+    def _correction(self, held: FeedUpdate, feed: Feed) -> Message:
+        """The snapshot of `trades` at an entry's last broken trade. Clients would take an update for a new trade."""
+        sequence, book = held.broken_trades[-1].sequence, feed.exchange.books[self.symbol]
+        update = held.update._replace(trades=tuple(trade for trade in held.update.trades if trade.sequence < sequence))
+        end = bisect_right(book.trades, sequence, key=lambda trade: decode_trade(trade).sequence)
+        # The next update names the latest trade, so the snapshot has it even if the book has dropped it.
+        kept = book.trades[max(0, end - TRADES_IN_SNAPSHOT) : end]
+        trades = [*map(decode_trade, kept)] or [*filter(None, (held.previous_trade, *update.trades))][-1:]
+        is_cut = end < TRADES_IN_SNAPSHOT and (end == 0 or len(book.trades) > TRADES_IN_SNAPSHOT)
+        complete_from = (trades[0] if trades else update).log_index + 1 if is_cut else 0
+        place: Message = {"sequence": sequence, "log_index": update.log_index, "timestamp": update.timestamp}
+        return self.trades_snapshot(feed, trades, complete_from) | place | last_price_to_json(update, book.instrument)
+
+    def messages_of(self, held: FeedUpdate, feed: Feed) -> Iterable[Message]:
         """The messages of one entry's update: one for each event, or for each trade in the channel `trades`."""
-        update = held.update
+        update, instrument = held.update, self.instrument(feed)
         if self.name == TRADES:
             previous_trade_id = held.previous_trade_id if update.trades else None
-            for trade in update.trades:
-                yield trade_update_to_json(trade, instrument, previous_trade_id)
-                previous_trade_id = trade.trade_id
+            for event in in_sequence(update.trades, update.broken_trades[-1:]):
+                if isinstance(event, Trade):
+                    yield trade_update_to_json(event, instrument, previous_trade_id)
+                    previous_trade_id = event.trade_id
+                else:
+                    yield self._correction(held, feed)
             return
         for sequence in range(update.first_sequence, update.sequence):
             yield bare_update_to_json(self.name, self.symbol, sequence)
         yield _UPDATE_TO_JSON[self.name](update, instrument)
 
-    def messages_after(self, held: FeedUpdate, sequence: int, instrument: Instrument) -> Iterable[Message]:
+    def messages_after(self, held: FeedUpdate, sequence: int, feed: Feed) -> Iterable[Message]:
         """The messages of an update that come after `sequence`."""
-        for message in self.messages_of(held, instrument):
+        for message in self.messages_of(held, feed):
             own_sequence = message["sequence"]
             assert isinstance(own_sequence, int)
             if own_sequence > sequence:
                 yield message
 
-    def merged_messages(self, updates: list[FeedUpdate], sequence: int, instrument: Instrument) -> Iterable[Message]:
+    def merged_messages(self, updates: list[FeedUpdate], sequence: int, feed: Feed) -> Iterable[Message]:
         """Everything after `sequence` in one message. Trades do not merge: each has a message of its own."""
         if self.name == TRADES:
-            return chain.from_iterable(self.messages_after(held, sequence, instrument) for held in updates)
+            return chain.from_iterable(self.messages_after(held, sequence, feed) for held in updates)
         update = merged([held.update for held in updates])
-        return (_UPDATE_TO_JSON[self.name](update, instrument, sequence + 1),)
+        return (_UPDATE_TO_JSON[self.name](update, self.instrument(feed), sequence + 1),)
 
 
 _UPDATE_TO_JSON: Final[Mapping[str, Callable[..., Message]]] = {

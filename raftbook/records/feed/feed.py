@@ -20,7 +20,7 @@ from raftbook.records.feed.accounts import accounts_with_money, events_by_accoun
 from raftbook.records.feed.symbol_feed import FeedUpdate, SymbolFeed, SymbolStart
 from raftbook.records.feed.tapes import EntryTape, Tapes
 from raftbook.vocabulary.codes import ENDED
-from raftbook.vocabulary.event_bytes import decode_events, decode_trade
+from raftbook.vocabulary.event_bytes import broken_trades_in, decode_events, decode_trade
 from raftbook.vocabulary.events import (
     AccountEvent,
     Event,
@@ -28,6 +28,7 @@ from raftbook.vocabulary.events import (
     PositionEvent,
     SettlementEvent,
     Trade,
+    TradeBroken,
     TransferEvent,
 )
 from raftbook.vocabulary.execution import EntryResult, Touched
@@ -44,6 +45,7 @@ class FeedEntry:
     """One applied entry: its events, which are decoded when needed."""
 
     __slots__ = (
+        "_broken",
         "_by_account",
         "_events",
         "_of_money",
@@ -66,6 +68,7 @@ class FeedEntry:
         self.result = result
         self._events: tuple[Event, ...] | None = None
         self._by_account: dict[str, list[Event]] | None = None
+        self._broken: dict[str, list[TradeBroken]] | None = None
         self._with_money: set[str | None] | None = None
         self._of_money: list[Event] | None = None
         self._paid: dict[str, list[str]] | None = None
@@ -84,6 +87,14 @@ class FeedEntry:
         if self._by_account is None:
             self._by_account = events_by_account(self.events)
         return self._by_account
+
+    def broken_trades(self, symbol: str) -> list[TradeBroken]:
+        """The trades of the symbol that the entry has taken back. O(bytes) the first time."""
+        if self._broken is None:
+            self._broken = {}
+            for event in broken_trades_in(self.result.events, self.result.event_count):
+                self._broken.setdefault(event.symbol, []).append(event)
+        return self._broken.get(symbol, [])
 
     def may_change_balances(self, account: str, instruments: Mapping[str, Instrument]) -> bool:
         """Whether the entry may have changed what this account has. O(events) the first time."""
@@ -117,11 +128,12 @@ class FeedEntry:
         return symbol in self._settled
 
     def may_change_positions(self, account: str, exchange: Exchange) -> bool:
-        """Any trade in a contract, and its settlement, change the value of all its positions. O(symbols touched)."""
+        """A new last price of a contract, and its settlement, change the value of its positions. O(symbols touched)."""
         for touched in self.result.touched:
             book = exchange.live_books.get(touched.symbol)
             contract = None if book is None else book.listing.contract
-            if contract is not None and (touched.trades or touched.phase == ENDED) and account in contract.positions:
+            is_held = contract is not None and account in contract.positions
+            if is_held and (touched.trades or touched.phase == ENDED or self.broken_trades(touched.symbol)):
                 return True
         books, own = exchange.books, self.by_account.get(account, ())
         corrected = [books[event.symbol] for event in own if isinstance(event, FillCorrection)]
@@ -238,7 +250,7 @@ class Feed:
         log_time = entry.index, entry.timestamp
         for touched in result.touched:
             symbol_feed = self._symbols.get(touched.symbol) or SymbolFeed(_before(touched, entry), log_time, None)
-            symbol_feed.take(touched, log_time, self.most_events_told)
+            symbol_feed.take(touched, entry, log_time, self.most_events_told)
             self._symbols[touched.symbol] = symbol_feed
         self._entries.append(entry)
         self._held_events += entry.size

@@ -24,6 +24,7 @@ def merged(updates: Sequence[MarketUpdate]) -> MarketUpdate:
         orders=_merged_orders(chain.from_iterable(update.orders for update in updates)),
         levels=tuple({(level.side, level.price): level for update in updates for level in update.levels}.values()),
         trades=tuple(chain.from_iterable(update.trades for update in updates)),
+        broken_trades=tuple(chain.from_iterable(update.broken_trades for update in updates)),
         **changed,  # type: ignore[arg-type]  # Names and values are those of the updates.
     )
 

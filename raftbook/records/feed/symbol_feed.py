@@ -7,13 +7,14 @@ somebody first reads it. It depends on its own entry alone, so all nodes make th
 from __future__ import annotations
 
 from collections import deque
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from raftbook.errors import SequenceGapError
 from raftbook.market_data import MarketUpdate
 from raftbook.records.feed.netting import update_of
 from raftbook.vocabulary.codes import ENDED
 from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Trade, TradeBroken
 from raftbook.vocabulary.execution import Touched
 
 EVENTS_A_STEP: Final = 4_096
@@ -28,20 +29,32 @@ class SymbolStart(NamedTuple):
     last_trade: bytes | None
 
 
+class Entry(Protocol):
+    """The part of a FeedEntry that an update needs."""
+
+    def broken_trades(self, symbol: str) -> list[TradeBroken]: ...
+
+
 class FeedUpdate:
     """What one entry changed for one symbol.
 
     `encoded` is for the sender, which keeps the encoded messages of this update there.
     """
 
-    __slots__ = ("_before", "_log_time", "_trade_before", "_update", "encoded", "touched")
+    __slots__ = ("_before", "_entry", "_log_time", "_trade_before", "_update", "encoded", "touched")
 
     def __init__(
-        self, touched: Touched, log_time: tuple[int, int], before: Touched | None, trade_before: bytes | None
+        self,
+        touched: Touched,
+        entry: Entry,
+        log_time: tuple[int, int],
+        before: Touched | None,
+        trade_before: bytes | None,
     ) -> None:
         self.touched = touched
         self.encoded: dict[object, object] = {}
         self._log_time = log_time
+        self._entry = entry
         self._before = before
         self._trade_before = trade_before
         self._update: MarketUpdate | None = None
@@ -66,7 +79,17 @@ class FeedUpdate:
 
     def make(self) -> MarketUpdate:
         self._update = update_of(self.touched, self._before, *self._log_time)
+        if broken := self.broken_trades:
+            self._update = self._update._replace(broken_trades=tuple(broken))
         return self._update
+
+    @property
+    def broken_trades(self) -> list[TradeBroken]:
+        return self._entry.broken_trades(self.touched.symbol)
+
+    @property
+    def previous_trade(self) -> Trade | None:
+        return None if self._trade_before is None else decode_trade(self._trade_before)
 
     @property
     def previous_trade_id(self) -> int | None:
@@ -104,14 +127,14 @@ class SymbolFeed:
         """Whether the instrument has ended, and all its updates are forgotten."""
         return not self._updates and self._latest is not None and self._latest.phase == ENDED
 
-    def take(self, touched: Touched, log_time: tuple[int, int], most_events: int) -> None:
+    def take(self, touched: Touched, entry: Entry, log_time: tuple[int, int], most_events: int) -> None:
         """Add the next entry. O(1). Raises SequenceGapError if it is not the next; nothing has changed then."""
         if touched.first_sequence != self.sequence + 1:
             raise SequenceGapError(
                 f"{touched.symbol}: expected event {self.sequence + 1}, got {touched.first_sequence}; start "
                 "again from a snapshot"
             )
-        self._updates.append(FeedUpdate(touched, log_time, self._latest, self._last_trade))
+        self._updates.append(FeedUpdate(touched, entry, log_time, self._latest, self._last_trade))
         if touched.phase == ENDED and self._updates[-1].changes_status:
             self.ended_index = log_time[0]
         self._latest = touched

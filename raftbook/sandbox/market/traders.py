@@ -69,7 +69,8 @@ class Traders:
         """
         book = exchange.books[symbol]
         trades = takewhile(lambda trade: trade.taker_account != TAKER, map(decode_trade, reversed(book.trades)))
-        bought = sum(SIGN[trade.taker_side] * trade.quantity for trade in trades if trade.maker_account == MAKER)
+        standing = (trade for trade in trades if exchange.adjustments.of_trade(trade.trade_id) is None)
+        bought = sum(SIGN[trade.taker_side] * trade.quantity for trade in standing if trade.maker_account == MAKER)
         if not bought or book.status is not TradingStatus.TRADING:
             return price
         scale: int = 10**book.instrument.price_decimals
@@ -85,11 +86,11 @@ class Traders:
         if book.status is not TradingStatus.TRADING or not book.trades:
             return []
         trade = decode_trade(book.trades[-1])
-        if trade.taker_account in TRADERS:
+        if trade.taker_account in TRADERS or book.last_price is None:
             return []
-        random_source = Random(f"refill {self._seed} {symbol} {trade.price}")  # noqa: S311 (as above)
+        random_source = Random(f"refill {self._seed} {symbol} {book.last_price}")  # noqa: S311 (as above)
         orders = Orders(exchange, symbol, self._values, random_source)
-        quotes = orders.refill(trade.price)
+        quotes = orders.refill(book.last_price)
         return [*orders.transfers(), *quotes] if quotes else []
 
     def live(self, exchange: Exchange, symbol: str, price: int) -> list[Command]:

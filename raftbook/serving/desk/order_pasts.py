@@ -10,7 +10,9 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftbook.errors import NotReadyError
 from raftbook.queries import State
+from raftbook.queries.accounts import balances_of
 from raftbook.queries.orders import entered_terms, is_forgotten
+from raftbook.queries.venue import assets_of, fee_accounts_of
 from raftbook.records.history.items import (
     PREVENTED,
     PreventedMatch,
@@ -19,6 +21,7 @@ from raftbook.records.history.items import (
     ended_order_of,
     place_of,
 )
+from raftbook.records.history.ledger import Holdings
 from raftbook.records.history.questions import (
     Acceptances,
     Find,
@@ -26,14 +29,23 @@ from raftbook.records.history.questions import (
     FindChanges,
     FindEnds,
     FindLastTrades,
+    FindLedger,
     FoundItem,
+    Lines,
     Page,
     Query,
 )
 from raftbook.serving.desk.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_order, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderState
-from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, ListType, OrderStatus, Reason, row_of
+from raftbook.vocabulary.types import (
+    LIVE_STATUSES,
+    EventKind,
+    ListType,
+    OrderStatus,
+    Reason,
+    row_of,
+)
 
 _T = TypeVar("_T")
 
@@ -145,8 +157,16 @@ async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[C
     return changes
 
 
+def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
+    """What an account has now. The history counts back from there."""
+    state = reads.state
+    return Holdings(
+        state.index, balances_of(state, account, asset), account in fee_accounts_of(state), assets_of(state)
+    )
+
+
 async def last_change(reads: Reads, account: str) -> int:
-    """When the last order, trade, transfer or payout of the account happened. Raises NotReadyError."""
+    """When the last order, trade, transfer, payout or adjustment of the account happened. Raises NotReadyError."""
     exchange = reads.state.exchange
     now, live = exchange.time, exchange.registry.open_orders(account)
     # The others were accepted before the last one, and their trades are among those of the account.
@@ -155,6 +175,10 @@ async def last_change(reads: Reads, account: str) -> int:
     for what in ("fills", "orders", "transfers", "settlements"):
         question = Find(what, 1, (account,), to_time=now + 1, newest_first=True)
         times += [place_of(answer.item).timestamp for answer in await _answers(reads, question)]
+    if exchange.adjustments.records and exchange.adjustments.records[-1].made_at > max(times, default=0):
+        last = Find("transfers", 1, from_time=max(times, default=0), to_time=now + 1, newest_first=True)
+        of_ledger = FindLedger(account, None, holdings_of(reads, account), last)
+        times += [line.timestamp for line in (await reads.history.ask(of_ledger, Lines, timeout_s=TIMEOUT_S)).lines]
     return max(times, default=0)
 
 

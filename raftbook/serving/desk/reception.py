@@ -20,7 +20,6 @@ from functools import partial
 from typing import Final, cast, final
 
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError
-from raftbook.queries.adjustments import lacks_terms
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, Request, refused
@@ -162,7 +161,7 @@ class Reception:
         for request in requests:
             if request.caller is not None and self._service.submissions.has_batch_of(request.caller.name):
                 self._behind_batches.add(request.caller)
-            if type(request.command) is CorrectTrade and lacks_terms(self._service.state, request.command):
+            if type(request.command) is CorrectTrade and request.command.trade_log_index is None:
                 self._without_terms.append(request)
 
     async def close(self) -> None:

@@ -16,11 +16,13 @@ from typing import Final
 from raftbook.basics.near_names import MOST_COMPARED, nearest
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
+from raftbook.queries.adjustments import warning_of_dividends
 from raftbook.queries.listings import live_symbols, other_spellings
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.order_warnings import warning_of_orders
 from raftbook.serving.desk.reads import Reads
 from raftbook.time_zones import has_other_offsets, warning_of_days
+from raftbook.vocabulary.codes import ADJUSTMENT_MADE, NONE
 from raftbook.vocabulary.commands import (
     AddAsset,
     AddInstrument,
@@ -29,6 +31,7 @@ from raftbook.vocabulary.commands import (
     CancelOrder,
     Command,
     CorrectPayment,
+    CorrectTrade,
     Deposit,
     SetAccountLimits,
     SetAccountStatus,
@@ -37,7 +40,8 @@ from raftbook.vocabulary.commands import (
     SetSchedule,
     Transfer,
 )
-from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.event_bytes import kind_at
+from raftbook.vocabulary.events import AdjustmentEvent, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
@@ -48,17 +52,24 @@ MOST_SUGGESTIONS: Final = 3
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 _FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
-_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule))
+_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
 """A refusal for another reason never has a warning. They are bytes, so that a door need not decode the refusal."""
 
 
-def warning_of_list(reads: Reads, execution: Execution | None) -> str | None:
-    """The warning for a report that is read later, when its command is no longer at hand. Only a list has one."""
-    if execution is None or not execution.is_about_list:
+def later_warning(reads: Reads, execution: Execution | None) -> str | None:
+    """The warning for a report that is read later, when its command is no longer at hand."""
+    if execution is None:
         return None
-    return warning_of_orders(reads.state.exchange, execution)
+    if execution.is_about_list:
+        return warning_of_orders(reads.state.exchange, execution)
+    result = execution.result
+    if execution.order_at != NONE or result is None or kind_at(result.events, execution.first) != ADJUSTMENT_MADE:
+        return None
+    event = next(execution.each_event())
+    assert isinstance(event, AdjustmentEvent)
+    return warning_of_dividends(reads.state, event.adjustment)
 
 
 class KnownAccounts:
@@ -176,7 +187,7 @@ class ReportWarnings:
     def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
         if isinstance(command, _FUNDING):
             return self._of_receivers[_receiver(command)]
-        warnings = []
+        warnings = [warning_of_dividends(self._reads.state, command)]
         if isinstance(command, AddAsset):
             warnings.append(self._assets.warning(command.asset))
             warnings.append(warning_of_asset(command.asset, command.decimals))

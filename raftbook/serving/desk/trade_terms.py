@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftbook.errors import NoQuorumError, NotReadyError, ProblemError
-from raftbook.queries.adjustments import kept_trade, lacks_terms, with_terms
+from raftbook.queries.adjustments import kept_trade, lacks_terms, symbol_of_trade, with_terms
 from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.questions import Find, FindExtent, Page
@@ -19,10 +19,15 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
     """The command as it enters the log. The caller has checked that the client may send it.
 
     Raises:
-        ProblemError: there is no such trade, or the limits of the history have removed it.
+        ProblemError: there is no such trade in the named instrument, or the limits of the history have removed it.
         NotReadyError: this node cannot tell, but another one may.
     """
-    return await add_other_trades(service, await _with_own_terms(service, command))
+    completed = await _with_own_terms(service, command)
+    symbol = symbol_of_trade(service.state, completed)
+    if command.symbol not in (None, symbol):
+        detail = f"trade {command.trade_id} is a trade of {symbol}, not of {command.symbol}; check its id"
+        raise ProblemError(409, Reason.UNKNOWN_TRADE.value, detail)
+    return await add_other_trades(service, completed)
 
 
 async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTrade:

@@ -98,7 +98,7 @@ def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> l
         return []
     if session.outbox.first != 1:
         raise NotHeldError(f"the FIX session of {account} no longer keeps its first reports; trade for a shorter time")
-    return messages_of(KeptSession(session), exchange.instruments)
+    return messages_of(KeptSession(session, exchange.adjustments), exchange.instruments)
 
 
 def check_logs(

@@ -263,18 +263,17 @@ class Group:
         return None if updates is None else self._of_updates(channel, feed, updates, position)
 
     def _of_updates(self, channel: MarketChannel, feed: Feed, updates: list[FeedUpdate], position: int) -> Bundle:
-        instrument = channel.instrument(feed)
         if self.interval_s:
-            return self._encoded(channel.merged_messages(updates, position, instrument))
+            return self._encoded(channel.merged_messages(updates, position, feed))
         bundles = []
         if updates[0].update.first_sequence <= position:
-            bundles.append(self._encoded(channel.messages_after(updates[0], position, instrument)))
+            bundles.append(self._encoded(channel.messages_after(updates[0], position, feed)))
             updates = updates[1:]
         name = (channel.key[0], self.encoding)
         for held in updates:
             # One entry's update is encoded once, for as long as the feed remembers it.
             if name not in held.encoded:
-                held.encoded[name] = self._encoded(channel.messages_of(held, instrument))
+                held.encoded[name] = self._encoded(channel.messages_of(held, feed))
             bundle = held.encoded[name]
             assert isinstance(bundle, Bundle)
             bundles.append(bundle)

@@ -106,6 +106,8 @@ class NaiveAdjustments:
     # What all adjustments share.
 
     def _new(self, adjustment_type: AdjustmentType, **fields: Any) -> AdjustmentRecord:
+        if self._exchange.feature_level >= 7:
+            fields |= {"made_index": self._exchange.log_index, "made_event": self._exchange.event_count + 1}
         return AdjustmentRecord(len(self.records) + 1, adjustment_type, self._exchange.time, **fields)
 
     def _last(self, **fields: object) -> AdjustmentRecord | None:
@@ -180,6 +182,10 @@ class NaiveAdjustments:
             Number(quantity, instrument.quantity_decimals),
         )
         about = {"symbol": command.symbol, "trade_id": command.trade_id, "price": told[0], "quantity": told[1]}
+        if exchange.feature_level >= 7:
+            about |= {
+                name: terms[name] for name in ("maker_order_id", "taker_order_id", "trade_log_index", "trade_time")
+            }
         record = self._new(AdjustmentType.TRADE, explanation=command.explanation, **about)
         if contract is not None:
             contract = replace(contract, positions=dict(contract.positions), paid=dict(contract.paid))
@@ -212,6 +218,7 @@ class NaiveAdjustments:
             "not_after",
             "allow_debt",
             "auction",
+            "trade_time",
         }
         may_lack: list[set[str]] = [] if instrument.quote_asset is None else [set()]
         may_lack += [{"maker_fee", "taker_fee"}] if contract is None else []

@@ -38,12 +38,45 @@ async def test_a_trade_cancel_names_the_fill_in_the_session_a_resend_and_a_drop_
         (text,) = await market.ask()
         cancel = fields_of(text)
         changed = {"150": "H", "19": fill["17"], "58": "A typo of 5 ?", "17": cancel["17"], "60": cancel["60"]}
-        assert cancel == fill | changed
-        assert has(text, "128=desk|12=0.20|14=2|151=3")
+        assert cancel == fill | changed | {"14": "0", "6": "0", "39": "0"}
+        assert has(text, "128=desk|12=0.20|14=0|151=3")
         assert cancel["17"] != fill["17"]
         assert (await copy.ask())[-1] == text.replace("128=desk|", "")
         resent = [fields_of(one) for one in await market.ask("35=2|7=1|16=0") if has(one, "150=H|43=Y")]
         assert [one.items() >= cancel.items() for one in resent] == [True]
+
+
+async def test_matrix_j_1_b():
+    async with Market() as market:
+        await market.ask(BUY.format("X", 4))
+        await market.of_other(SELL)
+        fill, canceled = await market.ask("35=F|11=Y|41=X")
+        assert has(canceled, "150=4|39=4|38=4|14=2|151=0")
+        take_back(market)
+        (cancel,) = await market.ask()
+        assert has(cancel, f"150=H|39=4|38=4|14=0|151=0|6=0|19={fields_of(fill)['17']}")
+
+
+async def test_later_reports_leave_the_trade_out_and_resends_do_not_change():
+    async with Market() as market:
+        sent = await market.ask(BUY.format("a", 6))
+        await market.of_other(SELL)
+        sent += await market.ask("35=G|11=b|41=a|38=6|44=12")
+        await market.of_other(SELL)
+        take_back(market, place=0)
+        sent += await market.ask(BUY.format("a", 1))  # Its refusal has the state of the order.
+        assert has(sent[-3], "150=F|14=4|6=11.00")
+        for text in (*sent[-2:], *await market.ask("35=H|11=b", "35=AF|584=m|585=7")):
+            assert has(text, "39=1|38=6|14=2|151=2|6=12.00")
+        await market.of_other(SELL)
+        take_back(market, place=1)
+        take_back(market, place=2)
+        sent += await market.ask()
+        for text, fields in zip(sent[-3:], ("150=F|14=4|6=12.00", "150=H|14=2", "150=H|14=0|6=0"), strict=True):
+            assert has(text, f"{fields}|39=4|38=6|151=0")
+        resent = [one for one in await market.ask("35=2|7=1|16=0") if not has(one, "35=4")]
+        for first, again in zip(sent, resent, strict=True):
+            assert fields_of(again).items() >= fields_of(first).items()
 
 
 async def test_requests_are_answered_as_before_after_a_trade_cancel():
@@ -53,7 +86,7 @@ async def test_requests_are_answered_as_before_after_a_trade_cancel():
         await market.ask("35=G|11=b|41=a|38=7", "35=G|11=c|41=b|38=8")
         take_back(market, "b")  # The search for the name b finds these bytes too.
         _, reject = await market.ask("35=F|11=d|41=b")
-        assert has(reject, "35=9|41=c|39=1")
+        assert has(reject, "35=9|41=c|39=0")
 
 
 async def test_a_trade_cancel_of_a_forgotten_order_names_the_trade():
@@ -75,3 +108,13 @@ async def test_an_order_beyond_the_limit_on_positions_exceeds_a_limit():
         (reject,) = await market.ask(BUY.format("a", 2))
         assert has(reject, "150=8|103=3")
         assert fields_of(reject)["58"].startswith("position_limit")
+
+
+async def test_market_data_deletes_the_trade():
+    async with Venue() as venue:
+        venue.order(Side.BUY, 100, 2)
+        venue.order(Side.SELL, 100, 2)
+        watcher = await venue.log_on("watcher", target="RAFTBOOK-MD")
+        await watcher.ask("35=V|262=a|263=1|264=0|267=1|269=2|146=1|55=ACME")
+        take_back(venue, symbol="ACME")
+        assert await watcher.ask() == ["35=X|262=a|268=1|279=2|269=2|278=1|55=ACME|270=100.00|271=2"]

@@ -121,7 +121,7 @@ async def test_a_dry_run_names_who_lacks_what_and_refuses_bad_fields(http):
     assert (tried["reason"], amounts(tried["shortfalls"])) == ("insufficient_funds", {"bob": "10000.00"})
     assert (tried["amount_count"], amounts(tried["amounts"])) == (2, {"alice": "100000.00"})
     assert (await read(http, "/v1/dry-run", op="correct_settlement", symbol="RAIN", price=1))["reason"] == "not_settled"
-    for query in ("op=new", "op=correct_trade", "op=correct_trade&trade_id=1&symbol=RAIN"):
+    for query in ("op=new", "op=correct_trade", "op=correct_trade&trade_id=1&price=1"):
         assert (await http.get(f"/v1/dry-run?{query}")).json()["code"] == "malformed"
 
 

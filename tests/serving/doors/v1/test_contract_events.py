@@ -114,10 +114,10 @@ async def test_feeds_tell_each_change_to_those_whom_it_concerns():
         assert (await stream.hear())["positions"] == []
 
     updates = feed.updates_after("POWER", first_sequence)
-    messages = [message for held in updates for message in book.messages_of(held, book.instrument(feed))]
+    messages = [message for held in updates for message in book.messages_of(held, feed)]
     assert [one["sequence"] for one in messages] == [*range(first_sequence + 1, feed.sequence("POWER") + 1)]
     assert [one["instrument"]["max_quantity"] for one in messages if "instrument" in one] == ["5"]
-    merged = [*book.merged_messages(updates, first_sequence, book.instrument(feed))]
+    merged = [*book.merged_messages(updates, first_sequence, feed)]
     ends = columns([messages[-1], *merged, book.snapshot(feed).message], "status", "settlement_price")
     assert ends == [("ended", "-1.00")] * 3
     public = {event.kind for entry in feed.entries_after(first_index) for event in entry.events if is_public(event)}

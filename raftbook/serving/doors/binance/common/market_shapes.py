@@ -250,7 +250,7 @@ def window_to_json(window: Candle, close_time: int, instrument: Instrument) -> J
 
 def change_to_json(window: Candle, instrument: Instrument) -> Json:
     """What all tickers of the type FULL have as well."""
-    prices, change = instrument.price_decimals, window.close - window.open
+    prices, change = instrument.price_decimals, window.close - window.open if window.close else 0
     average = average_price(window.notional, window.volume, prices) if window.volume else decimal_text(0, prices)
     return {
         "priceChange": decimal_text(change, prices),

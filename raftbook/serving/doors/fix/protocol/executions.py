@@ -17,6 +17,7 @@ from raftbook.formats.fix import orders, tags
 from raftbook.formats.fix.codec import Field, digits_of, encoded, time_text, written
 from raftbook.formats.fix.echoes import Routes, amount_in
 from raftbook.formats.json.numbers import average_price, decimal_text, price_text
+from raftbook.queries.kept_session import KeptSession
 from raftbook.vocabulary import codes
 from raftbook.vocabulary.event_bytes import array_head, decode_order, decode_plain, decode_report, encode_plain
 from raftbook.vocabulary.events import Fill, OrderState, SessionReport, place_of
@@ -200,6 +201,19 @@ def as_filled(order: OrderState) -> OrderState:
     return replace(order, quantity=order.filled_quantity, status=OrderStatus.FILLED)
 
 
+def standing(order: OrderState, taken_back: tuple[int, int], instrument: Instrument) -> OrderState:
+    """The order without its trades that were taken back. It is not reopened, so a filled order counts as canceled."""
+    quantity, notional = taken_back
+    if not quantity:
+        return order
+    return replace(
+        order,
+        filled_quantity=max(0, order.filled_quantity - quantity),
+        notional=max(0, order.notional - max(0, notional - instrument.floor * quantity)),
+        status=OrderStatus.CANCELED if order.status is OrderStatus.FILLED else order.status,
+    )
+
+
 def _is_live(status: i64) -> bool:
     return status in (codes.OPEN, codes.UNTRIGGERED, codes.INACTIVE)
 
@@ -226,7 +240,17 @@ def is_execution(report: bytes) -> bool:
 class ExecutionText:
     """Its methods return a message without header and trailer. `time_ns` is the time of the last `report`."""
 
-    __slots__ = ("_fields", "_is_drop_copy", "_report", "_route", "_routes", "_status", "_time_text", "time_ns")
+    __slots__ = (
+        "_fields",
+        "_is_drop_copy",
+        "_order_id",
+        "_report",
+        "_route",
+        "_routes",
+        "_status",
+        "_time_text",
+        "time_ns",
+    )
 
     def __init__(self, routes: Routes | None = None, *, is_drop_copy: bool = False) -> None:
         self._is_drop_copy = is_drop_copy
@@ -238,20 +262,25 @@ class ExecutionText:
         """Reads the order of the report."""
         self._route = b""
         self._status: i64 = 0
-        """These two are of the last order."""
+        self._order_id: i64 = 0
+        """These three are of the last order."""
 
-    def report(self, raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
+    def report(self, raw: bytes, kept: KeptSession, instruments: Mapping[str, Instrument]) -> bytes:
         """For a report that `is_execution`."""
         report = self._report
         report.open(raw, 0)
-        kind, log_index = report.integer(_KIND), digits_of(report.integer(_LOG_INDEX))
+        kind, log_index = report.integer(_KIND), report.integer(_LOG_INDEX)
         time_ns: int = report.integer(_TIMESTAMP)
         if time_ns != self.time_ns or not self._time_text:
             self.time_ns, self._time_text = time_ns, time_text(time_ns).encode()
-        event = digits_of(report.integer(_EVENT_NUMBER))
+        event_number = report.integer(_EVENT_NUMBER)
+        event = digits_of(event_number)
         self._route = b""
         report.has(_ORDER)
         order, terms = self._order(raw, report.at, instruments)
+        taken_back = kept.taken_back(self._order_id, log_index, event_number)
+        if taken_back[0] and (traded := decode_report(raw).order) is not None:
+            order = self.order(standing(traded, taken_back, terms.instrument), terms.instrument)
         name, former_name, reason = report.text(_NAME), report.text(_FORMER_NAME), report.text(_REASON)
         more = b"58=%b\x01" % reason if reason else b""  # Text
         if kind == codes.TRADE:
@@ -264,7 +293,8 @@ class ExecutionText:
             if reason == REPLACED_TO_ZERO:
                 whole = decode_report(raw)
                 if whole.order is not None and is_filled_by_replace(whole):
-                    exec_type, order, more = _REPLACED, self.order(as_filled(whole.order), terms.instrument), b""
+                    filled = standing(as_filled(whole.order), taken_back, terms.instrument)
+                    exec_type, order, more = _REPLACED, self.order(filled, terms.instrument), b""
         elif kind == codes.ORDER_REPLACED and (former_name or self._is_drop_copy):
             exec_type = _REPLACED
         else:
@@ -279,7 +309,7 @@ class ExecutionText:
             b"17=%b-%b\x01"  # ExecID
             b"150=%b\x01%b"  # ExecType
             b"60=%b\x01%b"  # TransactTime
-        ) % (self._route, name, former, log_index, event, exec_type, order, self._time_text, more)
+        ) % (self._route, name, former, digits_of(log_index), event, exec_type, order, self._time_text, more)
 
     def order(self, order: OrderState, instrument: Instrument) -> bytes:
         """Only the fields that describe the order."""
@@ -288,7 +318,8 @@ class ExecutionText:
     def _order(self, raw: bytes, begin: i64, instruments: Mapping[str, Instrument]) -> tuple[bytes, _Terms]:
         fields = self._fields
         fields.open(raw, begin)
-        order_id = digits_of(fields.integer(_ORDER_ID))
+        self._order_id = fields.integer(_ORDER_ID)
+        order_id = digits_of(self._order_id)
         terms = self._terms(instruments)
         numbers = terms.numbers
         price = fields.integer(_PRICE)

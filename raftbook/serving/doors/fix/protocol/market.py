@@ -25,6 +25,7 @@ from raftbook.formats.fix.codec import (
 )
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
+from raftbook.market_data.values import in_sequence
 from raftbook.queries import State
 from raftbook.queries.listings import live_symbols
 from raftbook.queries.markets import level_count_of, levels_of, status_of
@@ -33,6 +34,7 @@ from raftbook.records.feed import Feed
 from raftbook.records.feed.channels import OwnFormat
 from raftbook.records.feed.netting import quantities_after, quantities_before, side_and_price
 from raftbook.records.feed.symbol_feed import FeedUpdate
+from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
 
@@ -266,8 +268,9 @@ class BookChannel(OwnFormat):
 
     def _trades(self, updates: Iterable[FeedUpdate], instrument: Instrument) -> Iterator[str]:
         for held in updates if _TRADE in self.entry_types else ():
-            for trade in held.update.trades if held.touched.trades else ():
-                yield self._entry(_NEW, _TRADE, trade.trade_id, _amounts(trade.price, trade.quantity, instrument))
+            for trade in in_sequence(held.update.trades if held.touched.trades else (), held.broken_trades):
+                action = _NEW if isinstance(trade, Trade) else _DELETE
+                yield self._entry(action, _TRADE, trade.trade_id, _amounts(trade.price, trade.quantity, instrument))
 
     def _entry(self, action: str, entry_type: str, entry_id: int | None, amounts: Sequence[Field]) -> str:
         what = (tags.MD_UPDATE_ACTION, action), (tags.MD_ENTRY_TYPE, entry_type), (tags.MD_ENTRY_ID, entry_id)

@@ -37,6 +37,7 @@ from raftbook.serving.doors.fix.protocol.executions import (
     is_execution,
     is_filled_by_replace,
     route_of,
+    standing,
     status_of,
 )
 from raftbook.serving.doors.fix.protocol.notes import label_in, read_note
@@ -149,14 +150,28 @@ class Reports:
         raw = kept.report(report_number)
         self._refused.cover(report_number)
         if is_execution(raw):
-            body = self._executions.report(raw, instruments)
+            body = self._executions.report(raw, kept, instruments)
             return Numbered(number, kinds.EXECUTION_REPORT, body, self._executions.time_ns)
         report = decode_report(raw)
         route, message = self._answer_in(report, kept, report_number, instruments)
         return Numbered(number, message.kind, encoded(route + message.body), report.timestamp)
 
-    def as_reported(self, order: OrderState, kept: KeptSession) -> OrderState:
-        """The order as this session knows it: filled, if a replace has filled it. It searches each report once."""
+    def as_reported(
+        self,
+        order: OrderState,
+        kept: KeptSession,
+        instruments: Mapping[str, Instrument],
+        at: SessionReport | None = None,
+    ) -> OrderState:
+        """The order as this session knows it now, or knew it `at` a report."""
+        if at is None:
+            taken_back = kept.taken_back(order.order_id)
+        else:
+            taken_back = kept.taken_back(order.order_id, at.log_index, at.event_number)
+        return standing(self._filled_if_replaced(order, kept), taken_back, instruments[order.symbol])
+
+    def _filled_if_replaced(self, order: OrderState, kept: KeptSession) -> OrderState:
+        """The order as filled, if a replace has filled it. It searches each report once."""
         if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
             return order
         end = kept.end_of_reports
@@ -173,7 +188,7 @@ class Reports:
         self, report: SessionReport, kept: KeptSession, report_number: int, instruments: Mapping[str, Instrument]
     ) -> tuple[str, Outgoing]:
         """The route and the message of a report that is no execution."""
-        order = None if report.order is None else self.as_reported(report.order, kept)
+        order = None if report.order is None else self.as_reported(report.order, kept, instruments, report)
         if report.kind is EventKind.FILL_CORRECTED:
             route = "" if order is None or self._is_drop_copy else route_of(order, self.routes)
             return route, _trade_cancel(report, kept.report(report_number), order, self._account, instruments)
@@ -195,7 +210,7 @@ class Reports:
         if refused.kind in _RESPONSE_TO and order is None and refused.order is None:
             earlier = _last_report_of(refused.reference or "", kept, report_number, self._refused)
             if earlier is not None and earlier.order is not None:
-                order = self.as_reported(earlier.order, kept)
+                order = self.as_reported(earlier.order, kept, instruments, report)
                 detail = _NOT_CURRENT if refused.reason == Reason.UNKNOWN_ORDER else refused.detail
                 refused = refused._replace(reference=earlier.name, detail=detail)
         message = _refusal_report(refused, exec_id, report.timestamp, self._account, order, instruments)
@@ -299,7 +314,7 @@ def status_report(
 def _trade_cancel(
     report: SessionReport, raw: bytes, order: OrderState | None, account: str, instruments: Mapping[str, Instrument]
 ) -> Outgoing:
-    """It repeats the fill, and has the order as it is. The command has both sides; the message has only this one."""
+    """It repeats the fill, and has the order without it. The command has both sides; the message has only one."""
     command, fill = decode_command(report.command or b""), report.fill
     assert isinstance(command, CorrectTrade)
     assert fill is not None

@@ -12,10 +12,11 @@ from raftbook.formats.fix.fields import problem_with_assets
 from raftbook.formats.fix.orders import OrderRequest
 from raftbook.formats.json.numbers import decimal_text
 from raftbook.queries import State
-from raftbook.queries.kept_session import KeptSession, current_name_of, order_named, session_by_id
+from raftbook.queries.kept_session import KeptSession, current_name_of, order_named, session_by_id, taken_back_of
 from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import remembered_order
 from raftbook.queries.venue import instruments_of, progress_of
+from raftbook.serving.doors.fix.protocol.executions import standing
 from raftbook.serving.doors.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
 from raftbook.serving.doors.fix.protocol.requests import Named, Refusal, refusal_of
 from raftbook.serving.doors.fix.protocol.service import Log
@@ -47,7 +48,7 @@ def order_status(message: Message, state: State, kept: KeptSession, reports: Rep
         return no_order_report(named, kept.account, time_ns, orders.FORBIDDEN, more)
     if order is None or order.account != kept.account:
         return no_order_report(named, kept.account, time_ns, Reason.UNKNOWN_ORDER, more)
-    order, instrument = reports.as_reported(order, kept), instruments_of(state)[order.symbol]
+    order, instrument = reports.as_reported(order, kept, instruments_of(state)), instruments_of(state)[order.symbol]
     asked = named.client_order_id if order_id is None else ""
     return status_report(order, time_ns, instrument, current_name_of(state, order), more, asked)
 
@@ -77,7 +78,8 @@ class MassStatus:
         """The current name and the bytes of each order. The work is left to the iterator."""
         state = self._log.state
         self._time_ns, self._instruments = progress_of(state).time, instruments_of(state)
-        live = () if self._reason else found_orders(state, self._conditions)
+        found = () if self._reason else found_orders(state, self._conditions)
+        live = (standing(order, taken_back_of(state, order), self._instruments[order.symbol]) for order in found)
         return (b"%b\x01%b" % (current_name_of(state, order).encode(), encode_plain(order)) for order in live)
 
     def answers(self, found: Sequence[bytes]) -> Iterator[Outgoing]:
@@ -103,7 +105,7 @@ def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports
     order = None if kept is None else _own_order(state, kept, name)
     if kept is None or order is None or name not in (order.client_order_id, current_name_of(state, order)):
         return refusal
-    return refusal._replace(order=id_and_status(reports.as_reported(order, kept)))
+    return refusal._replace(order=id_and_status(reports.as_reported(order, kept, instruments_of(state))))
 
 
 COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]

@@ -8,6 +8,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.formats.json.answers import (
+    AnyEvent,
     Balance,
     Candle,
     DecimalText,
@@ -361,6 +362,16 @@ class ContractResult(Struct, kw_only=True, forbid_unknown_fields=True):
     price: SignedDecimalText
 
 
+class DryRunReport(Struct, kw_only=True, forbid_unknown_fields=True):
+    """These fields of the report that a command would get. New ids, sequences and times may differ in the real run."""
+
+    status: Literal["accepted", "rejected"]
+    reason: str | UnsetType = UNSET
+    detail: str | UnsetType = UNSET
+    warning: str | UnsetType = UNSET
+    events: list[AnyEvent]
+
+
 class TradeTerms(Struct, kw_only=True, forbid_unknown_fields=True):
     """The trade that would be taken back."""
 
@@ -385,6 +396,7 @@ class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
     reason: ReasonWord | UnsetType = UNSET
     detail: str | UnsetType = UNSET
     trade: TradeTerms | UnsetType = UNSET
+    warning: str | UnsetType = UNSET
     results: list[ContractResult]
     amount_count: Index
     amounts: list[AccountAmount]

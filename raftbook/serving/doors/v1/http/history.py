@@ -14,13 +14,12 @@ from raftbook.formats.json import Json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
-from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import all_corrected, is_corrected, result_of
-from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of
+from raftbook.queries.venue import instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
-from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.ledger import Line
 from raftbook.records.history.money.movements import fee_of
 from raftbook.records.history.questions import (
     CLOSES,
@@ -38,6 +37,7 @@ from raftbook.records.history.questions import (
 )
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.order_pasts import holdings_of
 from raftbook.serving.desk.reads import Reads
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers
@@ -322,14 +322,6 @@ class HistoryHandlers(Handlers):
             checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
             document["checksum"] = checksum if found.through >= first else None
         return HttpAnswer(document, log_index)
-
-
-def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
-    """What an account has now. The history counts back from there."""
-    state = reads.state
-    return Holdings(
-        state.index, balances_of(state, account, asset), account in fee_accounts_of(state), assets_of(state)
-    )
 
 
 def fill_document(answer: FoundItem, reads: Reads) -> Json:

@@ -21,7 +21,7 @@ from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.desk.disclosure import is_own
-from raftbook.serving.desk.report_warnings import warning_of_list
+from raftbook.serving.desk.report_warnings import later_warning
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
@@ -128,7 +128,7 @@ class OrderReadHandlers(Handlers):
         writer = self._desk.writer(caller)
 
         def write(report: Report) -> Json | Raw:
-            warning = warning_of_list(self._reads, report.execution)
+            warning = later_warning(self._reads, report.execution)
             return writer.document(report) if warning is None else {**writer.json(report), "warning": warning}
 
         document = Items(reports, write) if "count" in query else write(reports[0])

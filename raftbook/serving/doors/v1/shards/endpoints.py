@@ -146,7 +146,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._submission, (), (orders.submission,)),
             (self._list, (), (AdjustmentHandlers.list_questions,)),
             (self._dry_run, (), (AdjustmentHandlers.dry_run,)),
-            (self._ask_a_node, (), (AdjustmentHandlers.list_adjustments,)),
+            (self._ask_a_node, (), (AdjustmentHandlers.list_adjustments, AdjustmentHandlers.dry_run_many)),
             (self._alive, (), (ClusterHandlers.alive,)),
             (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
         ]

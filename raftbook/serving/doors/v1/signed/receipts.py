@@ -17,9 +17,10 @@ from raftbook.queries.venue import feature_level_of, progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
 from raftbook.records.history.questions import Balances, Find, FindBalances, FindExtent, Page
+from raftbook.serving.desk.order_pasts import holdings_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
-from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document, holdings_of
+from raftbook.serving.doors.v1.http.history import OF_ACCOUNT, fill_document
 from raftbook.serving.doors.v1.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.serving.server.formats.problems import malformed

@@ -15,9 +15,11 @@ from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.request import Request
 from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.execution import Report
 
 _CLOSING_BRACE: Final = 125
+_CorrectTrade: Final = CorrectTrade
 
 
 @final
@@ -31,21 +33,23 @@ class CborId:
 
 
 def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> None:
-    """Writes them all at once. Only reports about lists get their warnings, so that other orders do not pay for it."""
-    of_lists = [request for request in requests if _is_about_list(request)]
-    warnings: Mapping[Request, str] = visit.warnings(of_lists) if of_lists else {}
+    """Writes them all at once. Only lists and corrections get their warnings, so that orders do not pay for it."""
+    doubtful = [request for request in requests if _may_have_warning(request)]
+    warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
     out, writer = BytesWriter(), visit.writer()
     for request in requests:
         try:
-            outlet.queue_answer(_frame(request, writer, out, warnings.get(request) if of_lists else None))
+            outlet.queue_answer(_frame(request, writer, out, warnings.get(request) if doubtful else None))
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             outlet.queue(_frame_with(request.label, "error", problem_json(unexpected(error))))
     outlet.flush()
 
 
-def _is_about_list(request: Request) -> bool:
+def _may_have_warning(request: Request) -> bool:
     report = request.report
-    return isinstance(report, Report) and report.execution is not None and report.execution.is_about_list
+    if not isinstance(report, Report) or report.execution is None:
+        return False
+    return report.execution.is_about_list or type(request.command) is _CorrectTrade
 
 
 def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Final
 
 from starlette.requests import Request
@@ -17,18 +18,22 @@ from raftbook.queries.adjustments import (
     is_void_question,
     orders_of_debtors,
     size_of_dry_run,
+    warning_of_dividends,
 )
 from raftbook.queries.listings import answer_symbols, chosen_questions
 from raftbook.queries.markets import Ticker, result_of, ticker_of
+from raftbook.queries.rehearsal import rehearse
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Copy, Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import MANY, Copy, Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.http.history import CURSOR_HEADER, SORT
 from raftbook.serving.doors.v1.http.listings import ENDED, filters_of, reader_of, size_of
+from raftbook.serving.doors.v1.reading.body import command_reader, read_array
 from raftbook.serving.doors.v1.reading.query import (
     ASSET,
     PATH_PARAMETERS,
+    READ_PARAMETERS,
     SYMBOL,
     TRUE,
     Parameter,
@@ -39,23 +44,30 @@ from raftbook.serving.doors.v1.reading.query import (
     settle_read,
 )
 from raftbook.serving.server.formats.long_lists import Parts
+from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.commands import (
     COMMANDS,
+    AddNode,
     CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
     PayDividend,
+    PromoteNode,
+    RaiseLevel,
+    RemoveNode,
     SettleQuestion,
 )
-from raftbook.vocabulary.types import AdjustmentType, Number, Role, Side
+from raftbook.vocabulary.types import MAX_INTEGER, AdjustmentType, Number, Role, Side
 
 _TAG: Final = "Corrections"
 _CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
 _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
 _PAYMENTS: Final = flag_parameter("payments", "Also list payments. Clients of release 0.5.0 cannot show them.")
 
+_OF_CLUSTER: Final = (RaiseLevel, AddNode, PromoteNode, RemoveNode)
+"""Their outcomes depend on more than the state."""
 _QUESTIONS_AT_ONCE: Final = 8
 """Each may have many answers."""
 _TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, CorrectPayment, PayDividend, SettleQuestion)
@@ -136,11 +148,44 @@ class AdjustmentHandlers(Handlers):
         def make() -> Json:
             state = self._reads.state
             document = _outcome_document(state, dry_run(state, command), query["limit"])
-            if isinstance(command, CorrectTrade) and command.symbol is not None:
+            if isinstance(command, CorrectTrade) and command.trade_log_index is not None:
                 document["trade"] = _trade_document(command)
+            if warning := warning_of_dividends(state, command):
+                document["warning"] = warning
             return document
 
         return Copy(size_of_dry_run(self._reads.state, command), lambda: self._reads.state.index, make)
+
+    @Endpoint(
+        "POST",
+        "/v1/dry-run",
+        (list[answers.DryRunReport],),
+        _TAG,
+        query=READ_PARAMETERS,
+        command=MANY,
+        example=[{"op": "correct_trade", "trade_id": 1, "explanation": "The price was mistyped."}],
+        problems=(problem_codes.READING, problem_codes.DRY_RUN, problem_codes.WITH_BODY),
+        role=Role.ADMIN,
+        has_log_index=True,
+    )
+    async def dry_run_many(self, request: Request, query: Query) -> Copy:
+        """What `POST /v1/commands` would do. Each command sees the effects of those before it. This changes nothing."""
+        desk, reads, caller, node_process = self._desk, self._reads, caller_of(request.scope), os.getpid()
+        await settle_read(desk, query)
+        commands, errors = await desk.sort_out(
+            caller, await read_array(request, desk.limits, command_reader(desk, caller))
+        )
+        if any(isinstance(command, _OF_CLUSTER) for command in commands):
+            malformed("op", "a dry run cannot change the nodes or the feature level; leave such commands out")
+        now = reads.log_time_now
+
+        def make() -> list[Json]:
+            outcomes = [*rehearse(reads.state, commands, now, is_copy=os.getpid() != node_process)]
+            for place, error in errors.items():  # In rising order, so that each gets its own place.
+                outcomes.insert(place, {"status": "rejected", "reason": error.code, "detail": str(error), "events": []})
+            return outcomes
+
+        return Copy(MAX_INTEGER, lambda: reads.state.index, make)  # A fork is the cheapest copy of the whole state.
 
     @read_endpoint("/v1/questions", list[answers.Question], query=(_QUESTION, ENDED), tag="Market")
     async def list_questions(self, request: Request, query: Query) -> HttpAnswer:

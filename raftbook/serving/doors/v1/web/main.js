@@ -262,8 +262,16 @@ function followBook(instrument, book) {
   bookFeed = stream.subscribe({ channel: "book", symbol, interval_ms: BOOK_INTERVAL_MS }, book, bookChanged, tellFailure("Order book"));
 }
 
+const showQuote = everyFrame(() => {
+  if (instrument === null || book === null || tape === null) return;
+  topBar.setDay(instrument, day?.instrument === instrument ? day.history.last : null);
+  topBar.showTrade(book.lastPrice, tape.direction);
+  ladder.showDirection(tape.direction);
+});
+
 function bookChanged() {
   if (instrument === null || book === null) return;
+  showQuote();
   ladder.render();
   depthChart.render();
   const price = book.asks.best ?? book.bids.best ?? book.lastPrice;
@@ -289,19 +297,8 @@ function followTrades(followed) {
     chart.add(trade);
     dayShown.then(() => day?.instrument === followed && day.history.add(trade));
   });
-  const followedTape = tape;
   tradesView.show(tape, followed);
-  topBar.showDay(followed, null);
-  const showQuote = everyFrame(() => {
-    if (followedTape !== tape) return;
-    const [before, last] = tape.trades.slice(-2);
-    const direction = last === undefined ? 0 : Number(last.price > before.price) - Number(last.price < before.price);
-    if (day?.instrument === followed) topBar.showDay(followed, day.history.last);
-    if (tape.last !== null) {
-      topBar.showTrade(tape.last.price, direction);
-      ladder.showLastTrade(tape.last.price, direction);
-    }
-  });
+  showQuote();
   candlesShown.then(showQuote);
   dayShown.then(showQuote);
   tradesFeed = stream.subscribe(
@@ -309,7 +306,7 @@ function followTrades(followed) {
     tape,
     (message) => {
       // A second snapshot means that trades may be missing before it, so the candles are loaded again.
-      if (message.type === "snapshot" && previous !== null && message.sequence !== previous) {
+      if (message.type === "snapshot" && !("broken_trades" in message) && previous !== null && message.sequence !== previous) {
         chart.show(followed);
         loadDay(followed).then(showQuote);
       }

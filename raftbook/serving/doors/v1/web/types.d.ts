@@ -71,8 +71,8 @@ type StreamState = {
 
 type Subscription = { channel: string; symbol?: string; account?: string; interval_ms?: number };
 type FeedMessage = Subscription & { type: "snapshot" | "update" | "unsubscribed"; sequence: number; first_sequence?: number };
-type BookMessage = FeedMessage & Partial<Pick<V1.Book, "bids" | "asks" | "status" | "indication">> & { last_price?: string; settlement_price?: string };
-type TradesMessage = FeedMessage & ({ type: "snapshot"; trades: V1.Trade[] } | ({ type: "update"; previous_trade_id?: number } & V1.Trade));
+type BookMessage = FeedMessage & Partial<Pick<V1.Book, "bids" | "asks" | "status" | "indication">> & { last_price?: string | null; settlement_price?: string };
+type TradesMessage = FeedMessage & ({ type: "snapshot"; trades: V1.Trade[]; broken_trades?: unknown[] } | ({ type: "update"; previous_trade_id?: number } & V1.Trade));
 type OrdersMessage = FeedMessage & ({ type: "snapshot"; orders: V1.Order[] } | { type: "update"; events: ApiEvent[]; adjustments?: ApiEvent[] });
 /** What keeps a feed's state. `apply` returns false for a message that does not follow `position`. */
 type Model<Message extends FeedMessage> = { position: number | null; apply(message: Message): boolean; reset(): void };
@@ -89,7 +89,7 @@ type Feed = {
 type Level = { price: bigint; quantity: bigint; total: bigint };
 /** `start` is in seconds. */
 type Candle = { start: number; open: bigint; high: bigint; low: bigint; close: bigint; volume: bigint };
-type Trade = { id: number; price: bigint; quantity: bigint; takerSide: Side; auction: boolean; timestamp: number; logIndex: number };
+type Trade = { id: number; price: bigint; quantity: bigint; takerSide: Side; auction: boolean; corrected: boolean; timestamp: number; logIndex: number };
 type Asset = { name: string; decimals: number };
 type InstrumentOf = (symbol: string) => Instrument | undefined;
 

@@ -108,6 +108,7 @@ NEEDED = {
     "GET /v1/money": Role.ADMIN,
     "GET /v1/adjustments": Role.ADMIN,
     "GET /v1/dry-run": Role.ADMIN,
+    "POST /v1/dry-run": Role.ADMIN,
     "POST /v1/dividends": Role.ADMIN,
     "POST /v1/payments": Role.ADMIN,
     "POST /v1/instruments/{symbol}/correction": Role.ADMIN,

@@ -153,6 +153,7 @@ async function dryRun(venue, { explanation: _, ...command }) {
   const { trade, outcome } = found;
   const sentences = [
     trade && `${trade.buyer} bought ${grouped(trade.quantity)} ${trade.symbol} from ${trade.seller} at ${grouped(trade.price)}.`,
+    found.warning && sentence(found.warning),
     ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),
     outcome === "duplicate" && "This was done before, and would change nothing.",
     outcome === "possible" && found.amount_count === 0 && "No money would move.",

@@ -19,15 +19,14 @@ export class TopBar {
    * `day` is the candle of the last day with a trade, null before the first one. It counts only if that day is today.
    * @param {Instrument} instrument @param {Candle | null} day
    */
-  showDay(instrument, day) {
+  setDay(instrument, day) {
     this.#instrument = instrument;
     this.#day = day !== null && day.start + DAY_S > clusterClock.now() / 1_000 ? day : null;
-    this.#render(day?.close ?? null, 0);
   }
 
   /**
    * `direction` is above zero where the price rose against the trade before.
-   * @param {bigint} price @param {number} direction
+   * @param {bigint | null} price @param {number} direction
    */
   showTrade(price, direction) {
     this.#render(price, direction);
@@ -50,7 +49,7 @@ export class TopBar {
     const show = (units) => (units === null || units === undefined ? "–" : instrument.showPrice(units));
     setText(byId("quote-last"), show(price));
     setClass(byId("quote-last"), `quote-last ${direction > 0 ? "buy-text" : direction < 0 ? "sell-text" : ""}`);
-    const change = day === null ? null : instrument.showChange(day.close, day.open);
+    const change = day === null || price === null ? null : instrument.showChange(price, day.open);
     setText(byId("stat-change"), change ?? "–");
     setClass(byId("stat-change"), classOfChange(change));
     setText(byId("stat-high"), show(day?.high));

@@ -107,7 +107,7 @@ export class LocalBook {
       if (message.status !== "auction") this.indication = null;
     }
     if (message.indication !== undefined) this.indication = message.indication;
-    if (message.last_price !== undefined) this.lastPrice = this.#instrument.priceOf(message.last_price);
+    if (message.last_price !== undefined) this.lastPrice = message.last_price === null ? null : this.#instrument.priceOf(message.last_price);
     if (message.settlement_price !== undefined) this.settlementPrice = this.#instrument.priceOf(message.settlement_price);
     return true;
   }

@@ -26,8 +26,7 @@ export class Ladder {
   #step = 1n;
   /** @type {OwnQuantities} */
   #ownQuantities = { buy: new Map(), sell: new Map() };
-  /** @type {{price: bigint, direction: number} | null} */
-  #lastTrade = null;
+  #direction = 0;
   #fittedRow = "";
   /** @type {{asks: Row[], bids: Row[]}} */
   #rows = { asks: [], bids: [] };
@@ -60,7 +59,7 @@ export class Ladder {
   /** @param {LocalBook} book @param {Instrument} instrument */
   show(book, instrument) {
     this.#book = book;
-    this.#lastTrade = null;
+    this.#direction = 0;
     if (instrument !== this.#instrument) {
       this.#instrument = instrument;
       this.#step = instrument.tick;
@@ -97,10 +96,10 @@ export class Ladder {
 
   /**
    * The last trade and the one before it, for its direction.
-   * @param {bigint} price @param {number} direction
+   * @param {number} direction
    */
-  showLastTrade(price, direction) {
-    this.#lastTrade = { price, direction };
+  showDirection(direction) {
+    this.#direction = direction;
     this.render();
   }
 
@@ -173,11 +172,10 @@ export class Ladder {
   }
 
   #renderSpread() {
-    const { bids, asks, indication, status, lastPrice, position } = known(this.#book);
+    const { bids, asks, indication, status, lastPrice: last, position } = known(this.#book);
     const instrument = known(this.#instrument);
-    const last = this.#lastTrade?.price ?? lastPrice;
     const lastNode = byId("spread-last");
-    const direction = this.#lastTrade?.direction ?? 0;
+    const direction = this.#direction;
     setText(lastNode, last === null ? "–" : `${instrument.showPrice(last)}${direction > 0 ? " ↑" : direction < 0 ? " ↓" : ""}`);
     lastNode.className = direction > 0 ? "buy-text" : direction < 0 ? "sell-text" : "";
     setText(byId("spread-text"), spreadText(instrument, bids.best, asks.best, status, indication, position));

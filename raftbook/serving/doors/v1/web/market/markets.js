@@ -96,7 +96,7 @@ export class MarketList {
     const price = (text) => instrument.priceOf(text);
     // `day` is the last day with a trade, which may not be today.
     const today = day !== undefined && now - day.start < DAY_NS ? day : null;
-    const change = today === null ? null : instrument.showChange(price(today.close), price(today.open));
+    const change = today === null || lastPrice === undefined ? null : instrument.showChange(price(lastPrice), price(today.open));
     setText(row.price, lastPrice === undefined ? "–" : instrument.showPrice(price(lastPrice)));
     const isTrading = status === "trading";
     setText(row.change, isTrading ? (change ?? "–") : (STATUS_WORDS[status] ?? status));

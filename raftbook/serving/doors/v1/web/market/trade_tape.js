@@ -27,6 +27,12 @@ export class TradeTape {
     return this.trades.at(-1) ?? null;
   }
 
+  /** Above zero where the last trade that stands is above the one before it. */
+  get direction() {
+    const [before, last] = this.trades.filter((trade) => !trade.corrected).slice(-2);
+    return last === undefined ? 0 : Number(last.price > before.price) - Number(last.price < before.price);
+  }
+
   reset() {
     this.position = null;
   }
@@ -39,7 +45,7 @@ export class TradeTape {
     if (message.type === "snapshot") {
       const unseen = this.#lastId;
       this.trades = message.trades.map((trade) => this.#read(trade));
-      // A later snapshot follows a gap, so it may hold trades that were missed.
+      // A later snapshot may follow a gap, and then holds trades that were missed.
       if (unseen !== null) for (const trade of this.trades) if (trade.id > unseen) this.#onTrade(trade);
       this.#lastId = this.last?.id ?? null;
       this.position = message.sequence;
@@ -63,6 +69,7 @@ export class TradeTape {
       quantity: unitsOf(message.quantity, this.#instrument.quantityDecimals),
       takerSide: message.taker_side,
       auction: message.auction === true,
+      corrected: message.corrected === true,
       timestamp: message.timestamp,
       logIndex: message.log_index,
     };

@@ -1,0 +1,39 @@
+"""A dry run of several commands: the engine executes them on a copy of the state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from raftbook.engine.exchange import Exchange
+from raftbook.formats.json import Json, event_to_json
+from raftbook.queries import State
+from raftbook.queries.adjustments import warning_of_dividends
+from raftbook.vocabulary.commands import Command, Entry, Run
+
+_ORIGIN: Final = "dry-run"
+
+
+@dataclass
+class _Copy:
+    exchange: Exchange
+    index: int
+
+
+def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bool) -> Iterator[Json]:
+    """The outcome of each command, if they were the next entry of the log. O(state) unless the state `is_copy`."""
+    if not commands:
+        return
+    exchange = state.exchange if is_copy else Exchange.from_snapshot(state.exchange.to_snapshot(), trust_closed=True)
+    exchange.writer.on_long_work = None  # A forked child must send no heartbeats in the name of its node.
+    run = Run(_ORIGIN, exchange.watermarks.get(_ORIGIN, 0) + 1, tuple(commands))
+    executions = [one for one in exchange.apply(state.index + 1, Entry(now, (run,))) if one.origin == _ORIGIN]
+    for command, execution in zip(commands, executions, strict=True):
+        events = [event_to_json(event, exchange.instruments) for event in execution.events]
+        outcome: Json = {"status": "accepted" if execution.accepted else "rejected", "events": events}
+        if not execution.accepted:
+            outcome |= {name: events[-1][name] for name in ("reason", "detail") if events[-1].get(name) is not None}
+        elif warning := warning_of_dividends(_Copy(exchange, state.index), command):
+            outcome["warning"] = warning
+        yield outcome

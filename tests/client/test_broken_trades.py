@@ -1,0 +1,78 @@
+"""What clients see of a trade that is taken back."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.client import LocalBook
+from raftbook.errors import ProblemError
+from tests.support.contracts import CONTRACTS, trade
+
+
+def correction(trade_id, **more):
+    return {"op": "correct_trade", "trade_id": trade_id, "explanation": "A typo", **more}
+
+
+def dividend(reference):
+    terms = {"asset": "USD", "amount": "0.01", "paid_asset": "USD", "from_account": "bob"}
+    return {"op": "pay_dividend", "reference": reference, **terms}
+
+
+@pytest.fixture
+async def traded(client):
+    for command in (*CONTRACTS, *trade("POWER", "-5", "1"), dividend("q1"), *trade("POWER", "90", "1")):
+        assert (await client.submit(command))["status"] == "accepted"
+    return client
+
+
+@pytest.mark.parametrize(("channel", "interval_ms"), [("book", None), ("l3", None), ("book", 50)])
+async def test_a_local_book_follows_the_last_price(traded, channel, interval_ms):
+    book = LocalBook("POWER")
+    async with traded.feed(channel, "POWER", interval_ms=interval_ms) as feed:
+        book.apply(await anext(feed))
+        for trade_id, price in ((2, "-5.00"), (1, None)):
+            await traded.submit(correction(trade_id))
+            book.apply(message := await anext(feed))
+            assert (book.last_price, [one["trade_id"] for one in message["broken_trades"]]) == (price, [trade_id])
+
+
+async def test_the_feed_of_trades_tells_it_between_the_trades_also_when_resumed(traded):
+    async with traded.feed("trades", "POWER") as feed:
+        start = await anext(feed)
+        await traded.submit_many([*trade("POWER", "7", "1"), correction(2), *trade("POWER", "8", "1")])
+        before, told, after = messages = [await anext(feed) for _ in range(3)]
+    assert (before["trade_id"], told["type"], told["last_price"], after["trade_id"]) == (3, "snapshot", "7.00", 4)
+    assert [one.get("corrected") for one in told["trades"]] == [None, True, None]
+    assert "alice" not in str(told)
+    for place, seen in enumerate((start, before, told)):
+        async with traded.feed("trades", "POWER", from_sequence=seen["sequence"]) as feed:
+            assert [await anext(feed) for _ in messages[place:]] == messages[place:]
+
+
+async def test_the_positions_of_others_follow_the_last_price(traded):
+    await traded.deposit("carol", "USD", "9000", reference="c")
+    await traded.submit_many(trade("POWER", "900", "1", buyer="carol"))
+    async with traded.own_positions("alice") as feed:
+        before = await anext(feed)
+        await traded.submit(correction(3))
+        assert before["positions"] != (await anext(feed))["positions"] == await traded.positions(account="alice")
+
+
+async def test_a_trade_of_another_instrument_is_refused_also_after_its_correction(traded):
+    async with traded.session() as session:
+        for _ in range(2):
+            assert (await traded.correct_trade(1, explanation="A typo", symbol="RAIN"))["reason"] == "unknown_trade"
+            with pytest.raises(ProblemError, match="a trade of POWER, not of RAIN"):
+                await session.submit(correction(1, symbol="RAIN"))
+            assert (await traded.correct_trade(1, explanation="A typo", symbol="POWER"))["status"] == "accepted"
+    assert (await traded.dry_run(correction(1, symbol="POWER")))["outcome"] == "duplicate"
+
+
+async def test_only_the_dividends_since_the_trade_are_named(traded):
+    assert "warning" not in await traded.dry_run(correction(2))
+    await traded.submit(dividend("q2"))
+    async with traded.session() as session:
+        for sender, trade_id, names in ((traded, 2, ["q2"]), (session, 1, ["q1", "q2"])):
+            warning = (await traded.dry_run(correction(trade_id)))["warning"]
+            assert [name for name in ("q1", "q2") if name in warning] == names
+            assert (await sender.submit(correction(trade_id)))["warning"] == warning
