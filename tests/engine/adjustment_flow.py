@@ -28,10 +28,11 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
     Withdraw,
+    with_other_trades,
     with_trade,
 )
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import DAY_NS, DEBTS_LEVEL, MAX_INTEGER
+from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, DAY_NS, DEBTS_LEVEL, MAX_INTEGER
 from tests.engine.dense_flow import ACCOUNTS
 from tests.engine.money_flow import ASSETS, FEES, QUOTE, UNKNOWN_ASSET
 
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
 
 ANSWERS: Final = ("ANN", "BEN", "CAT")
 OF_ADJUSTMENTS: Final = (
-    *("adjustment_made", "fill_corrected", "money_moved"),
+    *("adjustment_made", "fill_corrected", "trade_broken", "money_moved"),
     *(f"{kind}_rejected: position_limit" for kind in ("order", "list", "replace")),
     *(f"adjustment_rejected: {reason}" for reason in ("insufficient_funds", "unknown_trade", "already_settled")),
     *(f"adjustment_rejected: {reason}" for reason in ("not_settled", "too_late_to_correct", "duplicate_reference")),
@@ -50,7 +51,7 @@ OF_ADJUSTMENTS: Final = (
 )
 """What such a flow must lead to, as `side_by_side.names_of` calls it."""
 _ODD_TERMS: Final = (
-    *({name: None} for name in CorrectTrade._fields[3:17]),
+    *({name: None} for name in CorrectTrade._fields[3:]),
     *({"trade_price": Number(mantissa, 7)} for mantissa in (1, -(10**7), MAX_INTEGER)),
     *({"trade_quantity": Number(mantissa, decimals)} for mantissa, decimals in ((1, 9), (2**62, 0), (2**40, 0))),
     *({"taker_fee": Number(1, 9)}, {"maker_account": "nobody"}, {"trade_id": MAX_INTEGER}, {"symbol": "ACME"}),
@@ -176,6 +177,9 @@ class AdjustmentFlow:
             return CorrectTrade(1, "mistyped")
         trade = choice(trades[choice((0, -6, -6)) :])
         command = with_trade(CorrectTrade(trade.trade_id, 'the "price"'), trade, exchange.instruments[trade.symbol])
+        if exchange.feature_level >= BROKEN_TRADES_LEVEL:
+            own = [None, *(one for one in trades if one.symbol == trade.symbol)]
+            command = with_other_trades(command, exchange.instruments[trade.symbol], own[own.index(trade) - 1], own[-1])
         return command._replace(**choice(_ODD_TERMS)) if self._numbers.random() < 0.2 else command
 
     def _result(self) -> dict[str, object]:

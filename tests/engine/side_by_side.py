@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from raftbook.engine import Entry, EventKind, Exchange, OrderEvent, OrderType, Rejection, Run, Trade
+from raftbook.engine import Entry, EventKind, Exchange, OrderEvent, OrderType, Rejection, Run, Trade, TradeBroken
 from raftbook.tape.records import decode_books, decode_tape, encode_books
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.trials.simulation.world.replay import followed
@@ -55,6 +55,7 @@ class SideBySide:
         if limits is not None:
             self.naive.work_limits = self.exchange.work_limits = limits
         self.mirror = None
+        self._public_terms = {}
         self.next_sequence = 1
         self.reached: Counter[str] = Counter()
         self.digest = blake2b(digest_size=32)
@@ -107,6 +108,11 @@ class SideBySide:
         if of_engine.tape != self.naive.tape_bytes():
             _assert_equal("tape", *(decode_tape(tape or b"\x90") for tape in (of_engine.tape, self.naive.tape_bytes())))
             raise AssertionError("the same tape is encoded otherwise")
+        for event in (event for execution in of_engine for event in execution.events):
+            if isinstance(event, Trade | TradeBroken):
+                terms = event.symbol, event.price, event.quantity
+                if self._public_terms.setdefault(event.trade_id, terms) != terms:
+                    self.mirror = None  # The flow has made up terms, which no node does. A mirror would rightly object.
         self.mirror = followed(self.mirror, self.exchange, of_engine)
         return executions
 
@@ -137,6 +143,7 @@ class SideBySide:
             _assert_equal(f"depth of {symbol}", exchange.depth(symbol), book.depth())
             for stop in book.untriggered:
                 price = None if stop.trailing_since is None else min(book.trigger_price(stop), MAX_INTEGER)
+                price = None if book.last_price is None else price
                 _assert_equal(f"trigger price of {stop.state()}", exchange.trigger_price(stop.order_id), price)
         _assert_equal("open orders", exchange.orders(open_only=True), naive.all_orders(open_only=True))
         _assert_equal("API keys", [*exchange.api_keys.records.values()], naive.keys.keys)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.engine import Entry, Run
+from raftbook.engine import Command, Entry, Run
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
@@ -28,10 +28,11 @@ class Venue:
         if machine is None:
             self.enter("level 5", ACME)
 
-    def enter(self, *lines: str, after_s: int = 0):
+    def enter(self, *lines: str | Command, after_s: int = 0):
         """The result of an entry with these commands."""
         exchange = self.machine.exchange
-        run = Run("n1.1", exchange.watermarks.get("n1.1", 0) + 1, tuple(map(parse_command, lines)))
+        commands = tuple(parse_command(line) if isinstance(line, str) else line for line in lines)
+        run = Run("n1.1", exchange.watermarks.get("n1.1", 0) + 1, commands)
         return self.machine.apply_entry(self.machine.index + 1, Entry(exchange.time + after_s * SECOND, (run,)))
 
     def mirror(self) -> Mirror:

@@ -97,9 +97,9 @@ def _use(usage: Json, limit: str) -> int:
 def about_archive(old: int, new: int) -> list[str]:
     """What the step between these two levels does to ended instruments, and to instances of earlier releases."""
     warning = (
-        "Participants' instances of releases before 0.6.0 go on, but get no trades of ended instruments. They load "
-        "every instrument that was ever listed, so in time they fail to start. Ask participants to install this "
-        "release, which opens their folders."
+        "Participants' instances of releases before 0.6.0 stop whenever a trade is taken back, and get no trades of "
+        "ended instruments. They load every instrument that was ever listed, so in time they fail to start. Ask "
+        "participants to install this release, which opens their folders."
     )
     of_trades = "Ended instruments will be archived. Their trades are then kept only as long as the history keeps them."
     return [of_trades, warning] if TAPE_LEVEL <= old < ARCHIVE_LEVEL <= new else []

@@ -10,12 +10,20 @@ from itertools import count
 from random import Random
 from typing import Any, Final, cast
 
-from raftbook.engine import Exchange, with_trade
+from raftbook.engine import Exchange, with_other_trades, with_trade
 from raftbook.trials.simulation.workload import MONEY, MONEY_DECIMALS
 from raftbook.vocabulary import commands
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import DEBTS_LEVEL, Number, OrderType, Side, TimeInForce, TradingStatus
+from raftbook.vocabulary.types import (
+    BROKEN_TRADES_LEVEL,
+    DEBTS_LEVEL,
+    Number,
+    OrderType,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
 
 ANSWERS: Final = ("ANN", "BEN", "CAT")
 MAX_POSITION: Final = 30
@@ -47,6 +55,7 @@ class AdjustmentFlow:
         contracts = [symbol for symbol, one in exchange.instruments.items() if one.is_contract]
         kinds: dict[Callable[[], Command], int] = {
             lambda: self._order(f"{question}-{draw.choice(ANSWERS)}"): 10,
+            lambda: self._stop(f"{question}-{draw.choice(ANSWERS)}"): 3,
             lambda: self._take_back(exchange): 5,
             lambda: commands.SettleQuestion(question, winner, void): 1,
             lambda: commands.CorrectQuestion(earlier, _WHY, winner, void): 2,
@@ -76,14 +85,26 @@ class AdjustmentFlow:
         names = symbol, self._account, next(self._names)
         return commands.NewOrder(*names, draw.choice(tuple(Side)), OrderType.LIMIT, TimeInForce.GTC, *terms)
 
+    def _stop(self, symbol: str) -> commands.NewOrder:
+        """A stop that may still wait when a trade is taken back."""
+        order = self._order(symbol)._replace(order_type=OrderType.STOP_LIMIT)
+        if self._draw.random() < 0.5:
+            return order._replace(trailing_percent=Number(self._draw.choice((5, 20)), 0))
+        return order._replace(stop_price=Number(self._draw.randint(29, 33), 2))
+
     def _take_back(self, exchange: Exchange) -> commands.CorrectTrade:
         """One of the last trades of an instrument. Now and then, it is a trade that the node does not know."""
         traded = [book for book in exchange.books.values() if book.trades]
         if not traded or self._draw.random() < 0.1:
             return commands.CorrectTrade(exchange.writer.last_trade_id + 1, _WHY)
-        book = self._draw.choice(traded)
-        trade = decode_trade(self._draw.choice(book.trades[-5:]))
-        return with_trade(commands.CorrectTrade(trade.trade_id, _WHY), trade, book.instrument)
+        book = self._draw.choices(traded, [3 if one.has_stops else 1 for one in traded])[0]
+        place = max(0, len(book.trades) - self._draw.choice((1, 1, 1, 2, 3, 5)))
+        trade = decode_trade(book.trades[place])
+        command = with_trade(commands.CorrectTrade(trade.trade_id, _WHY), trade, book.instrument)
+        if exchange.feature_level < BROKEN_TRADES_LEVEL:
+            return command
+        previous = decode_trade(book.trades[place - 1]) if place else None
+        return with_other_trades(command, book.instrument, previous, decode_trade(book.trades[-1]))
 
     def _dividend(self, asset: str) -> commands.PayDividend:
         amount = Number(1, self._draw.choice((0, 4, 7)))

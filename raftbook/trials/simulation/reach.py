@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from raftbook.trials.simulation.life import Figures
+from raftbook.trials.simulation.world.replay import PAUSED_STOPS
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS
 from raftbook.vocabulary.types import EventKind, Reason
 
@@ -28,11 +29,11 @@ _REFUSALS_OF_ORDERS: Final = ("order_rejected", "list_rejected", "cancel_rejecte
 
 def never_seen(figures: Figures) -> dict[str, list[str]]:
     """The commands, reasons, events and recoveries that exist, but that none of these lives had."""
-    told = {word for name in figures.events for word in name.split(": ")}
+    told = {word for name in figures.events for word in (name, *name.split(": "))}
     return {
         "commands": [op for op in (*COMMANDS, *SESSION_COMMANDS) if not figures.commands[op]],
         "reasons": [reason.value for reason in Reason if reason.value not in told],
-        "events": [kind.label for kind in EventKind if kind.label not in told],
+        "events": [name for name in (*(kind.label for kind in EventKind), PAUSED_STOPS) if name not in told],
         "recoveries": [name for name in RECOVERIES if not figures.recoveries[name]],
     }
 

@@ -24,11 +24,12 @@ from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.trials.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import decode_command, decode_entry
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest
-from raftbook.vocabulary.events import LevelEvent
+from raftbook.vocabulary.events import LevelEvent, TradeBroken
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN, TAPE_LEVEL
 
 _OPS: Final[dict[type, str]] = {kind: op for op, kind in (*COMMANDS.items(), *SESSION_COMMANDS.items())}
+PAUSED_STOPS: Final = "trade_broken: stops are paused"
 
 
 class InvariantError(AssertionError):
@@ -82,6 +83,8 @@ def replay(
                 raise InvariantError(f"serial execution has another result at {index}\nseen: {seen}\nserial: {serial}")
             executions[seen.origin, seen.sequence] = seen
             events.update(map(_name, seen.events))
+            broken = [naive.books[one.symbol] for one in seen.events if isinstance(one, TradeBroken)]
+            events.update(PAUSED_STOPS for book in broken if any(stop.is_paused for stop in book.untriggered))
         require(entry is None or applied.tape == naive.tape_bytes(), f"serial execution has another tape at {index}")
         mirror = followed(mirror, state.exchange, applied)
         same = digests.get(index, state.chain_digest) == state.chain_digest

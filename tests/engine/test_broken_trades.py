@@ -1,0 +1,104 @@
+"""The last price and the stops after corrections. scripts/broken_trades.txt shows the rules one by one."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from raftbook.engine import CorrectTrade, Entry, Exchange, Number, Reason, with_other_trades, with_trade
+from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.types import DAY_NS
+from tests.engine.script_commands import parse_command
+from tests.engine.side_by_side import SideBySide
+from tests.support.effort import tries
+from tests.tape.venue import ACME
+
+
+def correction(exchange, trades, place):
+    """With the terms that a node adds."""
+    instrument = exchange.instruments["ACME"]
+    command = with_trade(CorrectTrade(trades[place].trade_id, "mistyped"), trades[place], instrument)
+    return with_other_trades(command, instrument, trades[place - 1] if place else None, trades[-1])
+
+
+def trade_at(price, name):
+    return [parse_command(f"{who} 1 ACME @ {price} id={name}") for who in ("ann sell", "bob buy")]
+
+
+def traded(prices, level=7):
+    exchange = Exchange(feature_level=level)
+    exchange.submit(parse_command(ACME))
+    orders = [order for name, price in enumerate(prices) for order in trade_at(price, name)]
+    return exchange, [trade for order in orders for trade in exchange.submit(order).trades]
+
+
+prices, sides = st.integers(8, 12), st.sampled_from(("buy", "sell"))
+steps = st.one_of(
+    st.tuples(st.just("trade"), prices),
+    st.tuples(st.just("correct"), st.integers(1, 3)),
+    st.tuples(st.just("cat {} 1 ACME stop={}"), sides, prices),
+    st.tuples(st.just("cat {} 1 ACME trailing_percent={}"), sides, st.sampled_from((10, 30))),
+    st.tuples(st.sampled_from(("status ACME auction", "status ACME trading", "uncross ACME closed", "restore"))),
+)
+
+
+@settings(max_examples=tries(5))
+@given(st.lists(steps, min_size=25, max_size=40), st.integers(0, 3))
+def test_the_oracle_has_the_same_prices_and_stops(steps, old_trades):
+    both, trades, standing = SideBySide(3), {}, []
+    old_orders = [order for name in range(old_trades) for order in trade_at(9 + name, f"old{name}")]
+    both.apply(0, [parse_command("level 6"), parse_command(ACME), *old_orders])
+    both.apply(0, [parse_command("level 7")])
+    for name, (step, *values) in enumerate(steps):
+        new = [one for one in map(decode_trade, both.exchange.books["ACME"].trades) if one.trade_id not in trades]
+        trades |= {one.trade_id: one for one in new}
+        standing += new
+        if step == "restore":
+            both.restore()
+        elif step == "trade":
+            both.apply(0, trade_at(values[0], name))
+        elif step != "correct":
+            both.apply(0, [parse_command(step.format(*values) + (f" id={name}" if values else ""))])
+        elif standing:
+            place = standing.pop(-values[0] % len(standing)).trade_id - 1
+            both.apply(0, [correction(both.exchange, [*trades.values()], place)])
+            assert both.exchange.books["ACME"].last_price == (standing[-1].price if standing else None)
+        both.exchange.check()
+        both.assert_equal_state()
+
+
+@pytest.mark.parametrize("is_archived", [True, pytest.param(False, marks=pytest.mark.campaign)])
+@pytest.mark.parametrize("arrange", [list.sort, list.reverse, lambda places: Random(1).shuffle(places)])
+def test_more_trades_than_a_book_knows_are_taken_back_in_any_order(arrange, is_archived):
+    exchange, trades = traded(range(1, 31 if is_archived else 2_101))
+    if is_archived:
+        exchange.submit(parse_command("status ACME ended"))
+        exchange.apply(exchange.log_index + 1, Entry(31 * DAY_NS, ()))
+        assert exchange.books["ACME"].archived
+    places = [*range(len(trades))]
+    arrange(places)
+    while places:
+        event = exchange.submit(correction(exchange, trades, places.pop())).events[-1]
+        assert event.last_price == event.last_trade_id == (max(places) + 1 if places else None)
+        if len(places) % (len(trades) // 3) == 0:
+            exchange = Exchange.from_snapshot(exchange.to_snapshot())
+    assert exchange.books["ACME"].has_traded
+
+
+@pytest.mark.parametrize(("level", "last_prices"), [(7, [7, 5]), (6, [7, None])])
+def test_without_the_other_trades_the_engine_uses_what_it_knows_and_guesses_nothing(level, last_prices):
+    exchange, trades = traded([5, 6, 7], level)
+    exchange.submit(parse_command("level 7"))
+    commands = [with_trade(CorrectTrade(one.trade_id, "x"), one, exchange.instruments["ACME"]) for one in trades[1:]]
+    assert [exchange.submit(command).events[-1].last_price for command in commands] == last_prices
+
+
+@pytest.mark.parametrize(
+    "odd", [{"previous_trade_id": 2}, {"latest_trade_id": 3}, {"latest_price": None}, {"previous_price": Number(0, 0)}]
+)
+def test_other_trades_that_cannot_have_happened_are_refused(odd):
+    exchange, trades = traded([5, 6])
+    assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE

@@ -1,0 +1,53 @@
+"""The node names the trades from which the engine gets the last price after a correction."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.queries import markets
+from raftbook.serving.desk import other_trades
+from tests.engine.script_commands import parse_command
+from tests.engine.test_broken_trades import trade_at
+from tests.serving.doors.v1.conftest import open_market
+from tests.support.memory_node import MemoryNode
+
+
+@pytest.fixture(autouse=True)
+def small_books_and_pages(monkeypatch):
+    monkeypatch.setattr(markets, "TRADES_KEPT", 1)
+    monkeypatch.setattr(other_trades, "_PAGE", 2)
+
+
+def trade(service, *prices):
+    service.execute(*(order for price in prices for order in trade_at(price, price)))
+
+
+async def last_prices(http, *trade_ids):
+    """After each correction of one batch."""
+    commands = [{"op": "correct_trade", "trade_id": one, "explanation": "mistyped"} for one in trade_ids]
+    events = [one for report in (await http.post("/v1/commands", json=commands)).json() for one in report["events"]]
+    return [one.get("last_price") for one in events if one["event"] == "trade_broken"]
+
+
+async def test_the_history_has_the_price_before_trades_and_corrections_of_level_6():
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service) as http:
+        service.execute(parse_command("level 6"))
+        trade(service, 1, 2)
+        trade(service, 3, 4, 5, 6, 7, 8)
+        assert await last_prices(http, 3, 4, 8) == []
+        service.execute(parse_command("level 7"))
+        assert await last_prices(http, 6, 7, 5, 1, 2) == ["7.00", "5.00", "2.00", "2.00", None]
+
+
+async def test_no_price_is_taken_from_before_a_gap(monkeypatch):
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service) as http:
+        service.execute(parse_command("level 6"))
+        trade(service, 1)
+        monkeypatch.setattr(service.history, "restored", lambda: service.history.store.skip(service.state.index, []))
+        with service.by_snapshot():
+            trade(service, 2)
+        trade(service, 3)
+        service.execute(parse_command("level 7"))
+        assert await last_prices(http, 3) == [None]
