@@ -32,8 +32,10 @@ from raftbook.vocabulary.records import AccountRecord, Instrument
 from raftbook.vocabulary.snapshot_rows import OrderRow
 from raftbook.vocabulary.types import (
     ACCOUNT_LIMITS_LEVEL,
+    BROKEN_TRADES_LEVEL,
     FEE_DECIMALS,
     HUNDRED_PERCENT,
+    MAX_INTEGER,
     NEWEST_LEVEL,
     PERCENT_DECIMALS,
     AccountStatus,
@@ -240,6 +242,11 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
         registry.add_to_group(order, NONE)
         if order_id not in shown:
             _let_wait(order, own[order_id], exchange.books[order.symbol])
+    for one in view.instruments:
+        book = exchange.books[one["symbol"]]
+        if book.has_stops and view.feature_level >= BROKEN_TRADES_LEVEL and one["status"] in ("trading", "auction"):
+            # They have seen the last price, or a correction has paused them. Both wait for the next trade.
+            book.has_broken_trades, book.new_stops = True, {}
 
 
 def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
@@ -260,12 +267,14 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
         book.inactive[order.order_id] = order
     elif order.status == OrderStatus.OPEN:  # It waits for an auction.
         book.side_of(order.side).unpriced.append(order)
-    elif "trigger_price" in json:
-        # All best prices that give this trigger price act alike. This is the one nearest to it.
-        scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
-        percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
+    elif "trailing_since" in json:
         is_buy = order.side == Side.BUY
-        best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
+        best = MAX_INTEGER if is_buy else 0  # It has no best price if its trades were taken back.
+        if "trigger_price" in json:
+            # All best prices that give this trigger price act alike. This is the one nearest to it.
+            scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
+            percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
+            best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
         book.last_arrival += 1
         order.arrival = book.last_arrival
         book.trail_of(order).add(order, best)

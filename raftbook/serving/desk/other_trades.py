@@ -31,7 +31,7 @@ async def add_other_trades(service: Service, command: CorrectTrade) -> CorrectTr
         return command
     previous, latest = await _trade_before(service, symbol, command.trade_id, log_index), None
     if needs_latest_trade(service.state, symbol):
-        latest = await _trade_before(service, symbol, MAX_INTEGER, MAX_INTEGER)
+        latest = await _trade_before(service, symbol, MAX_INTEGER, service.state.index)
     return with_trades(service.state, command, previous, latest)
 
 
