@@ -18,7 +18,6 @@ _ORIGIN: Final = "dry-run"
 @dataclass
 class _Copy:
     exchange: Exchange
-    index: int
 
 
 def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bool) -> Iterator[Json]:
@@ -28,12 +27,12 @@ def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bo
     exchange = state.exchange if is_copy else Exchange.from_snapshot(state.exchange.to_snapshot(), trust_closed=True)
     exchange.writer.on_long_work = None  # A forked child must send no heartbeats in the name of its node.
     run = Run(_ORIGIN, exchange.watermarks.get(_ORIGIN, 0) + 1, tuple(commands))
-    executions = [one for one in exchange.apply(state.index + 1, Entry(now, (run,))) if one.origin == _ORIGIN]
+    executions = [one for one in exchange.apply(exchange.log_index + 1, Entry(now, (run,))) if one.origin == _ORIGIN]
     for command, execution in zip(commands, executions, strict=True):
         events = [event_to_json(event, exchange.instruments) for event in execution.events]
         outcome: Json = {"status": "accepted" if execution.accepted else "rejected", "events": events}
         if not execution.accepted:
             outcome |= {name: events[-1][name] for name in ("reason", "detail") if events[-1].get(name) is not None}
-        elif warning := warning_of_dividends(_Copy(exchange, state.index), command):
+        elif warning := warning_of_dividends(_Copy(exchange), command):
             outcome["warning"] = warning
         yield outcome

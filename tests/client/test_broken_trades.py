@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+
 import pytest
 
+import raftbook
 from raftbook.client import LocalBook
 from raftbook.errors import ProblemError
 from tests.support.contracts import CONTRACTS, trade
@@ -76,3 +79,11 @@ async def test_only_the_dividends_since_the_trade_are_named(traded):
             warning = (await traded.dry_run(correction(trade_id)))["warning"]
             assert [name for name in ("q1", "q2") if name in warning] == names
             assert (await sender.submit(correction(trade_id)))["warning"] == warning
+
+
+def test_a_dry_run_without_a_fork_changes_nothing():
+    with raftbook.in_memory() as exchange:
+        exchange.submit_many([*CONTRACTS, *trade("POWER", "5", "1")])
+        tried = exchange.dry_run_many([correction(1), correction(1), dividend("q") | {"amount": Decimal("0.5")}])
+        assert [one["events"][0].get("duplicate") for one in tried] == [None, True, None]
+        assert ([one["status"] for one in tried], exchange.adjustments()) == (["accepted"] * 3, [])
