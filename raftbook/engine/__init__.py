@@ -15,6 +15,7 @@ Each file imports only files that stand below it, but for two types that order.p
     invariants.py               what always holds, as a check of the whole state
     money_invariants.py         what always holds of balances, holds and positions
     adjustments.py              corrections and dividends: a plan of movements, carried out whole or not at all
+    broken_trades.py            the last price and the stops after a trade was taken back
     questions.py                questions with several answers
     contracts.py                `settle`, and paying the holders
     archive.py                  retires the books of ended instruments, and packs them later
@@ -60,6 +61,7 @@ Each file imports only files that stand below it, but for two types that order.p
     state/timetable.py          the next step of each instrument, and the contracts that are to be paid
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
+    state/standing_trades.py    the ids and prices of a book's latest trades that were not taken back
     state/trail.py              the stops that trail, by their best price
     state/price_level.py        the queue of the orders at one price
     state/account.py            an account: its balances, and its live orders in groups

@@ -107,6 +107,28 @@ async def test_it_goes_on_from_the_lists_and_trailing_stops_that_the_account_has
     assert [event["client_order_id"] for event in triggered] == ["down", "up"]
 
 
+@pytest.mark.parametrize("prices", [("100", "10"), ("10",)])
+async def test_stops_that_a_correction_has_paused_wait_for_the_next_trade(client, prices):
+    def trades(*prices):
+        return [new(who, f"t{price}", side, "1", price) for price in prices for who, side in TRADERS]
+
+    def kinds(told):
+        return [event["event"] for event in told["events"]]
+
+    await submit(
+        client,
+        SPEC | {"tick_size": "0.10", "lot_size": "1"},
+        *trades(*prices),
+        new("alice", "stop", "buy", "1", order_type="stop", stop_price="50"),
+        new("alice", "trails", "buy", "1", order_type="stop", trailing_percent="5"),
+    )
+    await submit(client, {"op": "correct_trade", "trade_id": len(prices), "explanation": "mistyped"})
+    commands = trades("99", "104")
+    estimates = await try_out(client, *commands)
+    assert [*map(kinds, estimates)] == [*map(kinds, await client.submit_many(commands))]
+    assert [kinds(one).count("order_triggered") for one in estimates] == [0, 1, 0, 1]
+
+
 class TestWhatItSays:
     @pytest.mark.parametrize(
         ("order", "words"),

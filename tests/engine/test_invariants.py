@@ -95,6 +95,10 @@ class TestCheck:
             ("refused.accounts['bob'].oldest_first[1].not_after = 95", "listed by its expiry"),
             ("exchange.writer.time = 81", "forgotten when its time has passed"),
             ("del refused.accounts['bob']", "every refusal is listed by its expiry"),
+            ("book.standing.add(1, 7)", "the last trade stands"),
+            ("book.standing.add(1, 0); book.standing.add(2, book.last_trade)", "standing trades have valid prices"),
+            ("book.new_stops = {}", "only a correction pauses stops"),
+            ("exchange.adjustments.previous_trades[2] = 1, 5", "is linked to an earlier one"),
         ],
     )
     def test_it_names_the_broken_invariant(self, broken, invariant):

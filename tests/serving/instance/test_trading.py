@@ -70,6 +70,20 @@ async def test_a_corrected_fill_reaches_the_owner_and_raises_no_alarm(venue):
     assert (await instance.status())["status"] == "confirmed"
 
 
+async def test_its_last_price_and_its_feed_follow_a_broken_trade(venue):
+    instance = await venue.instance()
+    venue.enter(*(f"{who} 1 ACME @ {price} id={price}" for price in (100, 10) for who in ("bob sell", "alice buy")))
+    await asyncio.sleep(1)
+    feeds = [one.feed("trades", "ACME") for one in (instance.client, await venue.client(instance.source))]
+    assert await anext(feeds[0]) == await anext(feeds[1])
+    exchange = venue.leader.state.exchange
+    trade = decode_trade(exchange.books["ACME"].trades[-1])
+    venue.leader.execute(with_trade(CorrectTrade(trade.trade_id, "A typo"), trade, exchange.instruments["ACME"]))
+    message = await anext(feeds[0])
+    assert (message, "'last_price': '100.00'" in str(message)) == (await anext(feeds[1]), True)
+    assert [one["last_price"] for one in (await instance.client.tickers(symbol="ACME"))["tickers"]] == ["100.00"]
+
+
 async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_has_that_key(venue):
     instance, reader = await venue.instance(), await venue.instance("reader", ALICES_READER)
     assert await refusal(instance.client.orders(account="bob")) == (403, "forbidden")
