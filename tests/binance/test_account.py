@@ -210,7 +210,7 @@ async def test_all_orders_go_by_their_last_change(alice, bob):
     assert await found(startTime=0, limit=1) == [3]
 
 
-async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob):
+async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob, node):
     async def is_at(answer):
         await bob.place("SELL", 1, "20")
         return (await alice.get("account"))["updateTime"] == answer["transactTime"]
@@ -219,6 +219,8 @@ async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob)
     assert await is_at(await alice.place("BUY", 2, "9"))
     assert await is_at(await bob.place("SELL", 1, "9"))
     assert await is_at(await alice.cancel(orderId=1))
+    report = (await node.post("/v1/trades/1/correction", json={"explanation": "A typo"})).json()
+    assert await is_at({"transactTime": report["timestamp"] // 10**6})
 
 
 @pytest.mark.parametrize("fault", [None, "the disk is full"])
