@@ -448,6 +448,14 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     await expect(trader.locator("#adjustment-rows tr")).to_contain_text(lines)
     await fits_a_phone(trader, "balances")
 
+    await page.get_by_role("link", name="Money").click()
+    await press(page, "Make a payment")
+    await page.select_option("[name=asset]", "USD")
+    await fill(page, amount="1", from_account="fan", to_account="foe", reference="p1", explanation="Too much")
+    await press(form, "Preview")
+    await send(page, "Pay")
+    await expect(page.get_by_text("USD from fan to foe")).to_be_visible()
+
 
 async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list(venue: str, page: Page):
     with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:

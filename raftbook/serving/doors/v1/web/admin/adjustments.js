@@ -7,6 +7,7 @@ import { known, messageOf } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { grouped, showTime } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
+import { shorter } from "../trading/funds.js";
 
 /** @type {Field} */
 const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts can read it", required: true, isWide: true };
@@ -157,7 +158,7 @@ async function dryRun(venue, { explanation: _, ...command }) {
     ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),
     outcome === "duplicate" && "This was done before, and would change nothing.",
     outcome === "possible" && found.amount_count === 0 && "No money would move.",
-    ...Object.entries(found.debts ?? {}).map(([asset, amount]) => `The venue risks debts of ${grouped(amount)} ${asset}.`),
+    ...Object.entries(found.debts ?? {}).map(([asset, amount]) => `The venue risks debts of ${shorter(grouped(amount))} ${asset}.`),
     found.debtor_order_count && `The debtors keep ${counted(found.debtor_order_count, "order")}, which can still fill.`,
     outcome === "refused" && found.shortfall_count > 0 && "Cancel orders of the accounts that lack money, give them money, or allow a debt.",
     outcome === "refused" && found.shortfall_count === 0 && sentence(known(found.detail)),

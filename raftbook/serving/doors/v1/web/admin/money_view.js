@@ -5,7 +5,8 @@ import { ask } from "./forms.js";
 import { amounts, button, panel, Table } from "./parts.js";
 import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
-import { showUnits, unitsOf } from "../basics/format.js";
+import { grouped, showUnits, unitsOf } from "../basics/format.js";
+import { shorter } from "../trading/funds.js";
 
 const TOTALS = { texts: ["asset"], numbers: ["net_deposits", "balances", "collateral", "credit_limits", "fee_balances", "fees_earned"] };
 const BALANCES = { texts: ["account", "asset"], numbers: ["balance", "held", "credit_limit", "free"] };
@@ -21,7 +22,7 @@ export function moneyView(venue) {
       amounts("Collateral", "collateral"),
       { title: "Check", isNumber: true, cell: check },
       amounts("Credit given", "credit_limits"),
-      amounts("Debts", "debts"),
+      { title: "Debts", isNumber: true, cell: ({ debts }) => (debts === undefined ? "–" : shorter(grouped(debts))) },
       amounts("In fee accounts", "fee_balances"),
       amounts("Fees earned", "fees_earned"),
     ],
@@ -30,7 +31,7 @@ export function moneyView(venue) {
   });
   const note = element("p", { class: "note" }, "Balances and collateral add up to the deposits less the withdrawals. The fees earned come from the history of this node, and are unknown if it lacks a part or has one in an earlier format.");
   const tools = [
-    button("Export totals", async () => saveCsv("money.csv", TOTALS, await venue.read("/v1/money"))),
+    button("Export totals", async () => saveCsv("money.csv", TOTALS, (await venue.read("/v1/money")).map(({ debtors: _, ...totals }) => totals))),
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),
     button("Add asset", () => addAsset(venue), "primary"),
   ];
