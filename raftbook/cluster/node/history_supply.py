@@ -13,6 +13,7 @@ import contextlib
 import heapq
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
+from math import inf
 from typing import Final
 
 import msgspec
@@ -63,6 +64,8 @@ class HistorySupply:
     """Whom this node asks now, and since when."""
     _unable: dict[str, int | None] = field(default_factory=dict)
     """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
+    _silent_at: dict[str, float] = field(default_factory=dict)
+    """Peers that did not answer the last request, such as those whose history waits too. They are asked last."""
     _answering: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -91,11 +94,12 @@ class HistorySupply:
             peer, asked_at = self._asked
             if peer in self._transport.connected and self._clock() - asked_at < ANSWER_TIMEOUT_S:
                 return
-            self._unable[peer] = None
+            self._unable[peer], self._silent_at[peer] = None, self._clock()
         self._ask()
 
     def answered(self, peer: str, page: HistoryPage) -> None:
         missing = self._missing
+        self._silent_at.pop(peer, None)
         if missing is None or self._asked is None or self._asked[0] != peer:
             return
         if (page.after, page.offset) != (missing.after, missing.offset) or page.through > missing.up_to:
@@ -115,15 +119,16 @@ class HistorySupply:
         self._asked, self._awaits_replay = None, False
         if self._replay.is_running and self._ask_own_log(missing):
             return
-        for peer in connected:
-            if peer in self._able and peer not in self._unable:
+        is_overdue = missing.is_urgent and self._clock() - self._since >= PATIENCE_S
+        for peer in sorted(connected, key=lambda peer: self._silent_at.get(peer, -inf)):
+            if peer in self._able and peer not in self._unable and not (is_overdue and peer in self._silent_at):
                 self._asked = peer, self._clock()
                 self._transport.send(peer, HistoryRequest(missing.after, missing.up_to, missing.offset))
                 return
         lacking = {peer: begin for peer, begin in self._unable.items() if begin is not None}
         without_history = {*connected} - self._able
         may_help = {*self._peers()} - lacking.keys() - without_history
-        if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
+        if missing.is_urgent and may_help and not is_overdue:
             self._unable.clear()  # They are asked again at the next review.
             return
         if self._ask_own_log(missing):

@@ -1,4 +1,4 @@
-"""What random lives have found in the simulator's own checks. Each is a scenario that needs no workload."""
+"""What random lives have found, mostly in the simulator's own checks. Each is a scenario that needs no workload."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.history_supply import ANSWER_TIMEOUT_S
 from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.log_segments import segment_name
@@ -223,3 +224,16 @@ def test_the_old_list_of_a_node_that_the_log_does_not_name_keeps_nobody_from_a_r
         observer.disk.put(segment_name(1), b"damaged")
         nemesis.bring_back(observer)
         assert cluster.checks.recoveries["a node is rebuilt"] == 1
+
+
+def test_two_nodes_that_lose_their_histories_wait_for_each_other_once_and_not_for_each_page():
+    with acme_cluster() as cluster:
+        leader = cluster.settle()
+        leader.enter([limit(f"a{number % 9}", f"o{number}", Side.BUY, 100, 1) for number in range(2 * PAGE_ITEMS)])
+        come_to_rest(cluster)
+        cluster.run_for(3.0)
+        for node_id in ("n1", "n2"):
+            cluster.nodes[node_id].kill_history(loses_file=True)
+        lost_at = cluster.scheduler.now
+        assert _end_of_gaps(cluster, cluster.nodes["n1"], leader.state.index) == 0
+        assert cluster.scheduler.now - lost_at < 2 * ANSWER_TIMEOUT_S
