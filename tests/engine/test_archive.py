@@ -129,9 +129,14 @@ def test_after_an_upgrade_old_books_are_archived_in_steps_and_alike_on_a_restore
 
 @pytest.mark.parametrize("entries", [[LATE_COMMANDS], LATE_COMMANDS.splitlines()], ids=["together", "apart"])
 def test_commands_have_the_same_events_tape_and_updates_as_without_an_archive(entries):
-    kept, packed = Exchange(feature_level=6), venue()
+    kept, packed = Exchange(feature_level=7), venue()
     kept_feed = Feed(kept, 0, events_kept=1_000)
-    kept_feed.apply(execute(kept, 0, PAST)), execute(kept, MONTH + 1)
+    kept_feed.apply(execute(kept, 0, PAST))
+    kept.catalog.waiting[:] = sorted((2 * MONTH, *rest) for _, *rest in kept.catalog.waiting)
+    for _, _, symbol in kept.catalog.waiting:
+        kept.books[symbol].kept_until = 2 * MONTH
+    execute(kept, MONTH + 1)
+    assert not archived(kept)
     for lines in entries:
         packed = restored(packed, trust_closed=True)
         feed = Feed(packed, packed.log_index, events_kept=1)

@@ -66,7 +66,7 @@ def test_a_restore_leaves_turns_for_every_order():
     exchange = exchange_with_orders()
     snapshot = exchange.to_snapshot()
     of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    assert of_restore == of_check + turns_for_orders(exchange)
+    assert of_restore == of_check + turns_for_orders(exchange) + len(exchange.registry.accounts)
 
 
 def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
@@ -76,7 +76,9 @@ def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
     assert balances
     assert transfers
     of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    assert of_restore == of_check + turns_for_orders(exchange) + len(balances) + len(transfers)
+    assert of_restore == of_check + turns_for_orders(exchange) + len(exchange.registry.accounts) + len(balances) + len(
+        transfers
+    )
 
 
 def test_the_decoding_of_a_snapshot_leaves_a_turn_for_every_piece():
