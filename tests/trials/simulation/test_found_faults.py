@@ -226,14 +226,17 @@ def test_the_old_list_of_a_node_that_the_log_does_not_name_keeps_nobody_from_a_r
         assert cluster.checks.recoveries["a node is rebuilt"] == 1
 
 
-def test_two_nodes_that_lose_their_histories_wait_for_each_other_once_and_not_for_each_page():
+@pytest.mark.campaign
+def test_two_nodes_that_lose_their_histories_wait_for_each_other_once_and_not_at_each_page():
     with acme_cluster() as cluster:
         leader = cluster.settle()
-        leader.enter([limit(f"a{number % 9}", f"o{number}", Side.BUY, 100, 1) for number in range(2 * PAGE_ITEMS)])
+        leader.enter([limit(side.name, f"o{number}", side, 100, 1) for number in range(PAGE_ITEMS) for side in Side])
         come_to_rest(cluster)
+        for node in cluster.members:
+            node.take_snapshot()
         cluster.run_for(3.0)
         for node_id in ("n1", "n2"):
             cluster.nodes[node_id].kill_history(loses_file=True)
         lost_at = cluster.scheduler.now
         assert _end_of_gaps(cluster, cluster.nodes["n1"], leader.state.index) == 0
-        assert cluster.scheduler.now - lost_at < 2 * ANSWER_TIMEOUT_S
+        assert ANSWER_TIMEOUT_S < cluster.scheduler.now - lost_at < 2 * ANSWER_TIMEOUT_S
