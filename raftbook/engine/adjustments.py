@@ -258,6 +258,13 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
     return _plan_of_dividend(state, command)
 
 
+def _too_late(state: State, reason: Reason, detail: str) -> Refusal:
+    """Advises payments where the level has them: a transfer would not count as profit and loss."""
+    if state.feature_level >= DEBTS_LEVEL:
+        detail = detail.replace("use transfers", "use correct_payment")
+    return Refusal(reason, detail)
+
+
 def _record(state: State, adjustment_type: AdjustmentType, explanation: str | None) -> AdjustmentRecord:
     record = AdjustmentRecord(len(state.adjustments.records) + 1, adjustment_type, state.writer.time, explanation)
     if state.feature_level < BROKEN_TRADES_LEVEL:
@@ -298,7 +305,7 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
     if book is None or not book.has_traded or command.trade_id > last_trade_id or command.trade_log_index is None:
         return _NO_SUCH_TRADE
     if book.settlement_price is not None:
-        return Refusal(Reason.ALREADY_SETTLED, f"{book.symbol} is settled, so its trades stand; use transfers")
+        return _too_late(state, Reason.ALREADY_SETTLED, f"{book.symbol} is settled, so its trades stand; use transfers")
     terms = _units_of_trade(book, command)
     if terms is None or not other_trades_fit(state, book, command):
         return _NO_SUCH_TRADE
@@ -465,7 +472,7 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
             detail = (
                 "a result can be corrected for 30 days, if it was entered at feature level 6 or later; use transfers"
             )
-            return Refusal(Reason.TOO_LATE_TO_CORRECT, detail)
+            return _too_late(state, Reason.TOO_LATE_TO_CORRECT, detail)
         if contract.holders:
             return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
         for account, quantity in contract.settled_positions:

@@ -101,7 +101,7 @@ def _move_trailing_stops(state: State, book: OrderBook, side: int, broken: Fill,
     """Gives another best price to the stops that had theirs from the broken trade. Returns whether there were any."""
     trail = book.buy_trail if side == BUY else book.sell_trail
     trade_ids, prices = list(standing), list(standing.values())
-    best_from: dict[int, int] = {}
+    best_from: dict[tuple[int, bool], int] = {}
     has_moved = False
     for stop in trail.stops_at(broken.price):
         state.writer.note_long_work()
@@ -109,16 +109,22 @@ def _move_trailing_stops(state: State, book: OrderBook, side: int, broken: Fill,
         if first_id > broken.trade_id:
             continue
         start = max(0, bisect_right(trade_ids, first_id) - 1)
-        if start not in best_from:
-            best_from[start] = _best_of(prices[start:], side, broken.price)
+        is_first = first_id == broken.trade_id
+        if (start, is_first) not in best_from:
+            best_from[start, is_first] = _best_of(prices[start:], side, broken.price, is_first, book.last_price)
+        best = best_from[start, is_first]
         trail.remove(stop)
-        trail.add(stop, best_from[start], min(first_id, trade_ids[start]) if trade_ids else first_id)
-        has_moved = has_moved or best_from[start] != broken.price
+        trail.add(stop, best, min(first_id, trade_ids[start]) if trade_ids else first_id)
+        has_moved = has_moved or best != broken.price
     return has_moved
 
 
-def _best_of(prices: list[int], side: int, former: int) -> int:
-    """Without prices, it is the worst that there can be. The next trade then replaces it."""
+def _best_of(prices: list[int], side: int, former: int, is_first: bool, last_price: int | None) -> int:
+    """Without any price, it is the worst that there can be. The next trade then replaces it."""
     if former in prices:
         return former
+    if not is_first:  # A better price was in the middle of a sweep, where no stop looks.
+        prices = [price for price in prices if (price > former) == (side == BUY)]
+    if not prices and last_price is not None:
+        return last_price
     return min(prices, default=MAX_INTEGER) if side == BUY else max(prices, default=0)

@@ -30,7 +30,12 @@ from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
-from raftbook.engine.trading.settlement import beyond_position, refusal_in_contract, refusal_of_list
+from raftbook.engine.trading.settlement import (
+    beyond_position,
+    refusal_in_contract,
+    refusal_of_list,
+    refusal_of_new_price,
+)
 from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
 from raftbook.engine.trading.validation import (
     could_wait,
@@ -369,6 +374,7 @@ def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) ->
         refusal = refusal or refusal_of_list(
             settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote
         )
+    refusal = refusal or refusal_of_new_price(settlement, changes[0][0], changes[0][1].price)
     return refusal or beyond_position(order_list.listing, account, order_list.exposure, exposure)
 
 

@@ -102,3 +102,13 @@ def test_without_the_other_trades_the_engine_uses_what_it_knows_and_guesses_noth
 def test_other_trades_that_cannot_have_happened_are_refused(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
+
+
+def test_a_correction_gives_a_trailing_stop_no_price_from_the_middle_of_a_sweep():
+    exchange, trades = traded([100])
+    exchange.submit(parse_command("cat sell 1 ACME trailing_percent=10 id=t"))
+    sweep = map(parse_command, ("bob buy 1 ACME @ 120 id=x", "bob buy 1 ACME @ 100 id=y", "ann sell 2 ACME @ 100 id=z"))
+    trades += [trade for order in (*sweep, *trade_at(110, "wrong")) for trade in exchange.submit(order).trades]
+    assert exchange.trigger_price(3) == 99
+    exchange.submit(correction(exchange, trades, 3))
+    assert exchange.trigger_price(3) == 90

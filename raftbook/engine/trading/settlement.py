@@ -31,6 +31,12 @@ if TYPE_CHECKING:
 
 ANY_QUANTITY: Final = 2**64
 """More than any order may have."""
+_ONLY_CLOSING: Final = Refusal(
+    Reason.INSUFFICIENT_FUNDS, "the account has a debt, so its orders can only close its position; lower the quantity"
+)
+_KEEPS_PRICE: Final = Refusal(
+    Reason.INSUFFICIENT_FUNDS, "the account has a debt, so the order keeps its price; cancel it, or lower its quantity"
+)
 
 
 def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quantity: i64) -> None:
@@ -101,16 +107,32 @@ def refusal_in_contract(
     assert contract is not None
     position = None if account is None else contract.positions.get(account.name)
     quantity = 0 if position is None else position.quantity
-    total = (NO_EXPOSURE if position is None else position.exposure).plus(before or NO_EXPOSURE, -1).plus(after, 1)
+    live = NO_EXPOSURE if position is None else position.exposure
+    total = live.plus(before or NO_EXPOSURE, -1).plus(after, 1)
     if max(total.buy_leaves + quantity, total.sell_leaves - quantity) > MAX_INTEGER:
         return Refusal(Reason.OUT_OF_RANGE, "the position would not fit 64 bits if all orders of this side traded")
     more = contract.needed(quantity, total) - (0 if position is None else position.held)
     free: int = free_funds(settlement, account, SELL)
     if more <= free:
+        if free == 0 and _debt(settlement, account, SELL) > 0:
+            buys_anew = total.buy_leaves > max(live.buy_leaves, -quantity)
+            if buys_anew or total.sell_leaves > max(live.sell_leaves, quantity):
+                return _ONLY_CLOSING
         return None
     needed, has = decimal_text(more, settlement.quote_decimals), decimal_text(free, settlement.quote_decimals)
     detail = f"the {what} needs {needed} {settlement.quote_asset}, but only {has} is free"
     return _lacking(settlement, account, SELL, settlement.quote_decimals, detail)
+
+
+def refusal_of_new_price(settlement: Settlement, order: Order, price: i64) -> Refusal | None:
+    """A debtor cannot spend what an order holds of the owed asset at another price. O(1)."""
+    return _KEEPS_PRICE if price != order.price and _debt(settlement, order.account, order.side) > 0 else None
+
+
+def _debt(settlement: Settlement, account: Account | None, side: i64) -> int:
+    """What the account owes of the asset that an order of this side holds."""
+    balance = None if account is None else account.balances.get(settlement.asset_of(side))
+    return 0 if balance is None else balance.debt
 
 
 def beyond_position(
@@ -162,9 +184,8 @@ def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i6
 
 def _lacking(settlement: Settlement, account: Account | None, side: i64, decimals: int, detail: str) -> Refusal:
     """The refusal of an order that needs more than is free. It tells a debtor of its debt."""
-    balance = None if account is None else account.balances.get(settlement.asset_of(side))
-    if balance is not None and balance.debt > 0:
-        detail += f"; the account must first pay its debt of {decimal_text(balance.debt, decimals)}"
+    if debt := _debt(settlement, account, side):
+        detail += f"; the account must first pay its debt of {decimal_text(debt, decimals)}"
     return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
 
 

@@ -34,6 +34,7 @@ from raftbook.engine.trading.settlement import (
     beyond_position,
     free_funds,
     refusal_in_contract,
+    refusal_of_new_price,
     refusal_without_funds,
 )
 from raftbook.vocabulary.codes import (
@@ -356,6 +357,7 @@ def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip:
         else:
             needed = settlement.needed(order.side, terms.price, leaves, fees)
             refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
+        refusal = refusal or refusal_of_new_price(settlement, order, terms.price)
         if refusal is None and terms.quantity > order.quantity and book.instrument.max_position is not None:
             exposure = settlement.exposure_of(Leg(order.side, terms.price, leaves, fees))
             refusal = beyond_position(book.listing, order.account, order.exposure, exposure)

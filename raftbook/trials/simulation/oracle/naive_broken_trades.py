@@ -50,10 +50,13 @@ def break_trade(
         book.last_price = book.standing[-1][1] if book.standing else None
     for stop in book.untriggered:
         if stop.trailing_since is not None and stop.best == price and stop.trails_from <= trade_id:
+            is_first = stop.trails_from == trade_id
             earlier = [number for number, _ in book.standing if number <= stop.trails_from]
             stop.trails_from = max(earlier, default=stop.trails_from)
             seen = [its_price for number, its_price in book.standing if number >= stop.trails_from]
             if price not in seen:
+                seen = [one for one in seen if is_first or (one > price if stop.buys else one < price)]
+                seen = seen or [one for one in [book.last_price] if one is not None]
                 stop.best = min([*seen, LARGEST]) if stop.buys else max([*seen, 0])
     if before != (book.last_price, [stop.best for stop in book.untriggered]):
         for stop in book.untriggered:

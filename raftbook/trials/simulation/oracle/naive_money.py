@@ -171,6 +171,23 @@ class NaiveMoney:
             key = (account, asset or "")
             is_covered = amount <= self.balances[key] + self._credit_limits[key]
             refuse_unless(is_covered or amount <= self._held(*key), Reason.INSUFFICIENT_FUNDS)
+        if self.has_adjusted:
+            self._refuse_debtor(orders, [order for order in kept + orders if order.command.symbol == symbol])
+
+    def _refuse_debtor(self, orders: list[NaiveOrder], after: list[NaiveOrder]) -> None:
+        """`after` are all orders that the account would have in the instrument."""
+        instrument, account = self._records.book_of(orders[0]).instrument, orders[0].command.account
+        before = [order for order in self._records.live(account) if order.command.symbol == instrument.symbol]
+        for order in orders:
+            asset = instrument.quote_asset if order.buys or instrument.is_contract else instrument.base_asset
+            if self.free(account, asset or "") >= 0:
+                continue
+            is_moved = any(old.order_id == order.order_id and old.price != order.price for old in before)
+            refuse_unless(not is_moved, Reason.INSUFFICIENT_FUNDS)
+            if instrument.is_contract:
+                position = self.contracts[instrument.symbol].positions.get(account, 0)
+                most = max(leaves_of(before, buys=order.buys), -position if order.buys else position)
+                refuse_unless(leaves_of(after, buys=order.buys) <= most, Reason.INSUFFICIENT_FUNDS)
 
     def refuse_beyond_position(self, orders: list[NaiveOrder]) -> None:
         """These orders are new, or stand for the live ones that have their ids."""
