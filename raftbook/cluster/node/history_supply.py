@@ -65,7 +65,7 @@ class HistorySupply:
     _unable: dict[str, int | None] = field(default_factory=dict)
     """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
     _silent_at: dict[str, float] = field(default_factory=dict)
-    """Peers that did not answer the last request, such as those whose history waits too. They are asked last."""
+    """Peers that did not answer the last request. They are asked last."""
     _answering: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -119,16 +119,15 @@ class HistorySupply:
         self._asked, self._awaits_replay = None, False
         if self._replay.is_running and self._ask_own_log(missing):
             return
-        is_overdue = missing.is_urgent and self._clock() - self._since >= PATIENCE_S
         for peer in sorted(connected, key=lambda peer: self._silent_at.get(peer, -inf)):
-            if peer in self._able and peer not in self._unable and not (is_overdue and peer in self._silent_at):
+            if peer in self._able and peer not in self._unable:
                 self._asked = peer, self._clock()
                 self._transport.send(peer, HistoryRequest(missing.after, missing.up_to, missing.offset))
                 return
         lacking = {peer: begin for peer, begin in self._unable.items() if begin is not None}
         without_history = {*connected} - self._able
         may_help = {*self._peers()} - lacking.keys() - without_history
-        if missing.is_urgent and may_help and not is_overdue:
+        if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
             self._unable.clear()  # They are asked again at the next review.
             return
         if self._ask_own_log(missing):
@@ -177,7 +176,10 @@ class HistorySupply:
 
     def requested(self, peer: str, request: HistoryRequest) -> None:
         """One request of each peer is answered at a time."""
-        if peer not in self._answering:
+        if self._missing is not None and self._missing.is_urgent:
+            # This history answers nothing while it waits, perhaps for that peer. An empty page means "not yet".
+            self._transport.send(peer, HistoryPage(request.after, request.offset, 0, request.after, 0, compress([])))
+        elif peer not in self._answering:
             task = asyncio.get_running_loop().create_task(self._answer(peer, request))
             self._answering[peer] = task
             task.add_done_callback(lambda _: self._answering.pop(peer))

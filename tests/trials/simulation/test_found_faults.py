@@ -227,7 +227,7 @@ def test_the_old_list_of_a_node_that_the_log_does_not_name_keeps_nobody_from_a_r
 
 
 @pytest.mark.campaign
-def test_two_nodes_that_lose_their_histories_wait_for_each_other_once_and_not_at_each_page():
+def test_two_nodes_that_lose_their_histories_do_not_wait_for_each_other():
     with acme_cluster() as cluster:
         leader = cluster.settle()
         leader.enter([limit(side.name, f"o{number}", side, 100, 1) for number in range(PAGE_ITEMS) for side in Side])
@@ -239,4 +239,4 @@ def test_two_nodes_that_lose_their_histories_wait_for_each_other_once_and_not_at
             cluster.nodes[node_id].kill_history(loses_file=True)
         lost_at = cluster.scheduler.now
         assert _end_of_gaps(cluster, cluster.nodes["n1"], leader.state.index) == 0
-        assert ANSWER_TIMEOUT_S < cluster.scheduler.now - lost_at < 2 * ANSWER_TIMEOUT_S
+        assert cluster.scheduler.now - lost_at < ANSWER_TIMEOUT_S
