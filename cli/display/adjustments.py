@@ -86,7 +86,7 @@ def subject_lines(tried: Json) -> list[str]:
         words = "The trade to take back: {buyer} bought {quantity} {symbol} at {price} from {seller}."
         lines.append(words.format_map(tried["trade"]))
     for asset, amount in tried.get("debts", {}).items():
-        lines.append(f"Accounts would owe {amount} {asset} if their orders fill. The venue risks this amount.")
+        lines.append(f"Accounts would owe {amount} {asset}, with what their orders hold. The venue risks this amount.")
     if "warning" in tried:
         lines.append(f"Warning: {tried['warning']}.")
     return lines

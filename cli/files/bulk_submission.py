@@ -46,6 +46,7 @@ RANGES_NAMED: Final = 20
 """How many ranges of repeated lines are named."""
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
+_DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend")
 
 
 def submit_file(
@@ -220,7 +221,9 @@ class BulkSubmission:
                 self._lost_answers.lose(command.order_key, command.client_id)
         sentence = f"{len(lost):,} command{'s were' if len(lost) != 1 else ' was'} sent and not answered"
         doubtful = [command for command in lost if not may_be_repeated(command.document)]
-        if doubtful:
+        if doubtful and all(command.document["op"] in _DONE_ONCE for command in doubtful):
+            sentence += "; a correction or dividend that is sent again happens only once; see `raftbook correct list`"
+        elif doubtful:
             first = doubtful[0]
             sentence += (
                 f"; {len(doubtful):,} of them could be executed twice if sent again, the first on line {first.line} "

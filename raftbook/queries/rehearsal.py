@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.instrument.amounts import decimal_text
 from raftbook.formats.json import Json, event_to_json
 from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
@@ -33,6 +34,18 @@ def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bo
         outcome: Json = {"status": "accepted" if execution.accepted else "rejected", "events": events}
         if not execution.accepted:
             outcome |= {name: events[-1][name] for name in ("reason", "detail") if events[-1].get(name) is not None}
-        elif warning := warning_of_dividends(_Copy(exchange), command):
-            outcome["warning"] = warning
+        elif warnings := [*filter(None, (warning_of_dividends(_Copy(exchange), command), _of_debts(exchange, events)))]:
+            outcome["warning"] = "\n".join(warnings)
         yield outcome
+
+
+def _of_debts(exchange: Exchange, events: list[Json]) -> str | None:
+    """Names those who pay in these events, and have a debt in the end."""
+    paid = [one for one in events if one["event"] == "money_moved" and str(one["amount"]).startswith("-")]
+    debts = [
+        f"{balance.account} would owe {decimal_text(-balance.free.mantissa, balance.free.decimals)} {balance.asset}"
+        for account, asset in dict.fromkeys((str(one["account"]), str(one["asset"])) for one in paid)
+        for balance in exchange.balances(account, asset)
+        if balance.free.mantissa < 0
+    ]
+    return f"after the last command, {', '.join(debts)}" if debts else None

@@ -80,10 +80,19 @@ def test_a_dry_run_of_a_file_agrees_with_the_real_run(run, tmp_path):
         tried, done = ([*map(json.loads, one.stdout.splitlines())] for one in (dry, real))
         assert [one["line"] for one in tried if one["status"] == "rejected"] == [2, 3, 6, 11]
         for outcome, report in zip(tried, done, strict=True):
-            for name in ("status", "reason", "detail", "warning"):
+            assert report.get("warning", "") in outcome.get("warning", "")
+            for name in ("status", "reason", "detail"):
                 assert outcome.get(name) == report.get(name)
             for event, real_event in zip(outcome["events"], report["events"], strict=True):
                 assert event.items() <= real_event.items()
+
+
+def test_a_mistyped_payer_of_a_debt_is_named(run, tmp_path):
+    payment = {"op": "correct_payment", "asset": "USD", "amount": "5", "from_account": "bobb", "to_account": "alice"}
+    (tmp_path / "a.jsonl").write_text(json.dumps({**payment, "reference": "p", "explanation": "x", "allow_debt": True}))
+    warning = json.loads(run("submit --file a.jsonl --dry-run").stdout)["warning"]
+    assert warning.endswith("did you mean bob?\nafter the last command, bobb would owe 5.00 USD")
+    assert "did you mean bob?" in run("dividend USD 0.01 USD --from bobb --reference q --allow-debt --yes").stderr
 
 
 def test_mistakes_are_told_in_the_words_of_the_command_line(run):
@@ -104,7 +113,7 @@ def test_mistakes_are_told_in_the_words_of_the_command_line(run):
         ("correct payment 5 USD --from eve --to bob --reference p --reason x --yes", 1, "--allow-debt"),
         ("correct payment 5 USD --from bob --to alcie --reference p --reason x --dry-run", 0, "did you mean alice"),
         ("correct payment 5 USD --from bob --to bob --reference p --reason x", 2, "--from, --to"),
-        ("question settle RACE --winner ANN --winner ANN", 1, "each of the winners once"),
+        ("question settle RACE --winner ANN --winner ANN", 2, "name each winner once"),
         ("correct trade 1 --reason '  '", 2, "--reason is blank"),
         ("question add RACE --title x --answer A --answer B --quote-asset USD", 1, "`raftbook question list`"),
         ("instrument settle RACE-ANN --price 1", 1, "raftbook question settle"),

@@ -81,6 +81,8 @@ def _won_by(winners: list[str] | None) -> Json:
     """A single one is sent as `winner`, which feature level 6 knows too."""
     if not winners:
         return {}
+    if len({*winners}) < len(winners):
+        raise WrongUsageError("--winner names an answer twice; name each winner once")
     return {"winners": list(winners)} if len(winners) > 1 else {"winner": winners[0]}
 
 

@@ -33,6 +33,7 @@ from raftbook.vocabulary.commands import (
     CorrectPayment,
     CorrectTrade,
     Deposit,
+    PayDividend,
     SetAccountLimits,
     SetAccountStatus,
     SetCredit,
@@ -50,7 +51,7 @@ MOST_SUGGESTIONS: Final = 3
 """So many warnings of one request name similar accounts. Each search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
-_FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment)
+_FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
@@ -160,8 +161,13 @@ class ReportWarnings:
     def look_at_receivers(self) -> None:
         """Call this before the commands are entered. Afterwards, an account that got money is known."""
         accounts = KnownAccounts(self._reads.state, self._caller)
-        receivers = dict.fromkeys(_receiver(command) for command in self._commands if isinstance(command, _FUNDING))
+        receivers = dict.fromkeys(name for one in self._commands if isinstance(one, _FUNDING) for name in _funded(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
+
+    def of_funding(self, command: Command) -> str | None:
+        """The warning about the accounts to which an accepted command has given money, credit or a debt."""
+        names = _funded(command) if isinstance(command, _FUNDING) else []
+        return "\n".join(filter(None, map(self._of_receivers.get, names))) or None
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
         """The warnings by the places of their reports. A pending report has none."""
@@ -186,7 +192,7 @@ class ReportWarnings:
 
     def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
         if isinstance(command, _FUNDING):
-            return self._of_receivers[_receiver(command)]
+            return self.of_funding(command)
         warnings = [warning_of_dividends(self._reads.state, command)]
         if isinstance(command, AddAsset):
             warnings.append(self._assets.warning(command.asset))
@@ -228,5 +234,9 @@ def _is_cancel(command: Submission) -> bool:
     return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
 
 
-def _receiver(command: Deposit | SetCredit | Transfer | CorrectPayment) -> str:
-    return command.to_account if isinstance(command, Transfer | CorrectPayment) else command.account
+def _funded(command: Deposit | SetCredit | Transfer | CorrectPayment | PayDividend) -> list[str]:
+    """The accounts that the command could create. With `allow_debt`, a mistyped payer is one."""
+    if isinstance(command, Deposit | SetCredit):
+        return [command.account]
+    payers = [command.from_account] if not isinstance(command, Transfer) and command.allow_debt else []
+    return payers if isinstance(command, PayDividend) else [*payers, command.to_account]

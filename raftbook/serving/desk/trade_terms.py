@@ -58,13 +58,13 @@ async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTra
     if any(following is None or gap.after < following.log_index for gap in extent.gaps):
         raise NotReadyError(
             f"the history of this node has a gap, and lacks trade {trade_id}; ask another node. If no node has the "
-            "trade, correct the money with transfers"
+            "trade, correct the money with payments"
         )
     raise ProblemError(
         409,
         Reason.UNKNOWN_TRADE.value,
         f"trade {trade_id} has happened, but the history of this node no longer keeps it; ask a node that keeps more, "
-        "or correct the money with transfers",
+        "or correct the money with payments",
     )
 
 

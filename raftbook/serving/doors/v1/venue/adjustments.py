@@ -24,6 +24,7 @@ from raftbook.queries.listings import answer_symbols, chosen_questions
 from raftbook.queries.markets import Ticker, result_of, ticker_of
 from raftbook.queries.rehearsal import rehearse
 from raftbook.queries.venue import instruments_of
+from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
 from raftbook.serving.doors.v1.http.endpoint import MANY, Copy, Endpoint, Handlers, HttpAnswer, read_endpoint
@@ -177,10 +178,14 @@ class AdjustmentHandlers(Handlers):
         )
         if any(isinstance(command, _OF_CLUSTER) for command in commands):
             malformed("op", "a dry run cannot change the nodes or the feature level; leave such commands out")
-        now = reads.log_time_now
+        now, warnings = reads.log_time_now, ReportWarnings(reads, caller, commands)
+        warnings.look_at_receivers()
 
         def make() -> list[Json]:
             outcomes = [*rehearse(reads.state, commands, now, is_copy=os.getpid() != node_process)]
+            for command, outcome in zip(commands, outcomes, strict=True):
+                if outcome["status"] == "accepted" and (warning := warnings.of_funding(command)):
+                    outcome["warning"] = f"{warning}\n{outcome.get('warning', '')}".strip()
             for place, error in errors.items():  # In rising order, so that each gets its own place.
                 outcomes.insert(place, {"status": "rejected", "reason": error.code, "detail": str(error), "events": []})
             return outcomes
