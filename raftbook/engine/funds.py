@@ -26,6 +26,7 @@ from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 from raftbook.vocabulary.types import (
     ASSET_CORRECTION_LEVEL,
+    DEBTS_LEVEL,
     MAX_INTEGER,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
@@ -140,6 +141,9 @@ def _move(state: State, command: MoneyCommand) -> Refusal | None:
     free = 0 if account is None else funds.balance(account, asset).free
     if account is None or amount > free:
         return Refusal(Reason.INSUFFICIENT_FUNDS, f"only {_text(state, asset, free)} is free")
+    is_limited = isinstance(command, Withdraw) and state.feature_level >= DEBTS_LEVEL
+    if is_limited and funds.came_in[asset] - amount < -MAX_INTEGER:
+        return _TOO_MUCH
     funds.balance(account, asset).amount -= amount
     if isinstance(command, Transfer):
         funds.balance(registry.account(command.to_account), asset).amount += amount

@@ -31,6 +31,7 @@ from raftbook.engine import (
     with_other_trades,
     with_trade,
 )
+from raftbook.trials.simulation.oracle.naive_broken_trades import OF_OTHER_TRADES
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, DAY_NS, DEBTS_LEVEL, MAX_INTEGER
 from tests.engine.dense_flow import ACCOUNTS
@@ -54,7 +55,9 @@ _ODD_TERMS: Final = (
     *({name: None} for name in CorrectTrade._fields[3:]),
     *({"trade_price": Number(mantissa, 7)} for mantissa in (1, -(10**7), MAX_INTEGER)),
     *({"trade_quantity": Number(mantissa, decimals)} for mantissa, decimals in ((1, 9), (2**62, 0), (2**40, 0))),
-    *({"taker_fee": Number(1, 9)}, {"maker_account": "nobody"}, {"trade_id": MAX_INTEGER}, {"symbol": "ACME"}),
+    *({"taker_fee": Number(1, 9)}, {"maker_account": "nobody"}, {"trade_id": MAX_INTEGER}),
+    # Made-up other trades would give ACME a last price to which a later mirror rightly objects.
+    {"symbol": "ACME", **dict.fromkeys(OF_OTHER_TRADES)},
 )
 
 

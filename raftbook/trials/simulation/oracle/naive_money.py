@@ -346,6 +346,8 @@ class NaiveMoney:
             return
         refuse_unless(all(debtor != account for debtor, _ in self.debts()), Reason.INSUFFICIENT_FUNDS)
         refuse_unless(amount <= self.free(account, asset), Reason.INSUFFICIENT_FUNDS)
+        if not isinstance(command, Transfer) and self._records.feature_level >= 7:
+            refuse_unless(amount - self._came_in[asset] <= LARGEST, Reason.OUT_OF_RANGE)
         self.balances[account, asset] -= amount
         if isinstance(command, Transfer):
             self.balances[command.to_account, asset] += amount
