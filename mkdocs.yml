@@ -107,6 +107,7 @@ nav:
   - Run a venue:
       - Markets:
           - prediction-market.md
+          - maker.md
           - power.md
           - money.md
           - schedules.md

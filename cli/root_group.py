@@ -109,6 +109,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
         "instrument": Place("cli.commands.operating.instrument", is_group=True),
         "question": Place("cli.commands.operating.adjustments", "question_app", is_group=True),
+        "maker": Place("cli.commands.traders"),
     },
     "Manage money": {
         "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),

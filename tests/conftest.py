@@ -24,7 +24,7 @@ from tests.tiers import leave_one_tier_each, tier_of
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
 IN_VIRTUAL_TIME = (
-    *(f"tests/{folder}/" for folder in ("binance", "client")),
+    *(f"tests/{folder}/" for folder in ("binance", "client", "maker")),
     *(f"tests/serving/{folder}/" for folder in ("desk", "doors", "instance", "server", "sharding")),
     *(f"tests/cli/test_{name}.py" for name in ("dry_run", "live_ladder", "watch")),
     *(f"tests/cluster/node/test_{name}.py" for name in ("feed_keeper", "lone_orders", "publisher", "service")),

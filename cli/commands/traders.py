@@ -1,8 +1,8 @@
-"""The command `raftbook traders`."""
+"""The commands that quote: `raftbook maker` and `raftbook traders`."""
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Mapping
 from decimal import Decimal
 from typing import Annotated
 
@@ -24,6 +24,48 @@ _DOINGS = {
     "closed": "is closed; the traders wait",
     "ended": "has ended",
 }
+
+
+@app.command()
+@options.grouped
+def maker(
+    *,
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME]...", help="The questions and single contracts.")
+    ] = None,
+    takes_all: Annotated[bool, typer.Option("--all", help="Quote all that are open, and new ones.")] = False,
+    subsidy: Annotated[
+        str,
+        typer.Option(metavar="AMOUNT", parser=options.amount("subsidy"), help="The most that it may lose in each."),
+    ],
+    account: Annotated[str, typer.Option("--account", metavar="ACCOUNT", help="Its account. Use it for nothing else.")],
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Quotes questions and contracts, so that people can always bet. Only trades move its prices.
+
+    It loses at most the subsidy in each, but needs more money for stakes, and says how much. It keeps no file, and
+    goes on from its positions after a restart. Ctrl-C cancels all orders of its account.
+    """
+    from raftbook.client import RaftbookClient
+    from raftbook.maker.maker import Maker
+
+    if bool(names) == takes_all:
+        raise WrongUsageError("name the questions and contracts, or give --all without names")
+    amount = _decimal(subsidy, "subsidy")
+    if amount is None or not 0 < amount <= 10**9:
+        raise WrongUsageError("--subsidy: give an amount above 0, and at most 1000000000")
+
+    def show(name: str, prices: Mapping[str, str]) -> None:
+        line = ", ".join(f"{symbol} {price}" for symbol, price in prices.items())
+        print_result({"name": name, "prices": prices}, output, lambda _: line)
+
+    async def quote(client: RaftbookClient) -> None:
+        quoting = Maker(client, account, names or (), amount, show, tell)
+        await quoting.check()
+        await quoting.run()
+
+    talk(access, lambda client: _until_signal(quote(client)))
 
 
 @app.command()

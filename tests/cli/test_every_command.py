@@ -93,6 +93,7 @@ ELSEWHERE = {
     "demo": "tests/cli/test_demo.py, with nodes of its own",
     "sandbox": "tests/sandbox/running, with nodes of its own",
     "sandbox run": "tests/sandbox/running/test_run.py, in a process of its own",
+    "maker": "tests/system/test_maker.py, since it runs until it is stopped",
     "traders": "tests/sandbox/test_guests.py, since it runs until it is stopped",
     "bench": "tests/cli/test_bench.py, with nodes of its own",
     "history follow": "tests/cli/test_follow.py, with a database",

@@ -202,8 +202,9 @@ def test_systemd_has_no_objection_to_the_unit(tmp_path):
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze (Debian: systemd)")
 @pytest.mark.system
-def test_systemd_has_no_objection_to_the_unit_of_the_follower(tmp_path):
-    unit = tmp_path / "raftbook-follow.service"
+@pytest.mark.parametrize("name", ["follow", "maker"])
+def test_systemd_has_no_objection_to_the_unit_of_a_client(tmp_path, name):
+    unit = tmp_path / f"raftbook-{name}.service"
     unit.write_text((DEPLOY / unit.name).read_text().replace("/opt/raftbook/bin/raftbook", "/bin/true"))
     command = ["systemd-analyze", "verify", "--man=no", str(unit)]
     finished = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
+import raftbook
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
 from tests.cli.command_line import PROJECT_ROOT, environment
@@ -64,7 +65,7 @@ REFUSED_BY_THE_NODE = {
     "cluster token": ((), "key"),
 }
 """The node lacks what these need. Each has its arguments, and a word of the refusal."""
-IN_TESTS_BELOW = ("traders", "receipt fill", "receipt balance", "receipt check")
+IN_TESTS_BELOW = ("maker", "traders", "receipt fill", "receipt balance", "receipt check")
 
 
 @contextmanager
@@ -161,6 +162,20 @@ def test_traders_end_at_ctrl_c(tmp_path):
         process.send_signal(signal.SIGINT)
         assert process.wait() == 130
         assert "Traceback" not in process.stderr.read()
+
+
+def test_the_maker_ends_at_ctrl_c(tmp_path):
+    arguments = "maker", "--all", "--subsidy=9", "--account=maker"
+    with served_node() as url, raftbook.connect(url) as client:
+        client.add_asset("PLAY", 2)
+        client.deposit("maker", "PLAY", 100, reference="1")
+        client.add_question("Q", ["A", "B"], title="Which?", quote_asset="PLAY")
+        with on_windows(tmp_path, RAFTBOOK, *arguments, "--url", url) as process:
+            assert ask(process, "")["prices"] == {"Q-A": "0.50", "Q-B": "0.50"}
+            process.send_signal(signal.SIGINT)
+            assert process.wait() == 130
+            assert "Traceback" not in process.stderr.read()
+        assert client.orders(account="maker") == []
 
 
 def test_output_ends_quietly_without_a_reader(tmp_path):

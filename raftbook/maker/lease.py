@@ -1,0 +1,88 @@
+"""A lease on an account, kept in the time of its `cancel_after`. It is Fischer's mutual exclusion.
+
+Every command of a maker expires with its lease. So a maker that was killed, paused or cut off cannot enter an order
+after the next one has taken over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from raftbook.errors import BusyError, ProblemError
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+    from raftbook.client.documents import Report
+
+RENEW_S: Final = 2
+LEASE_S: Final = 8
+GUARD_S: Final = 30
+"""The exchange cancels the quotes of a silent maker after this time. Until then, they bridge a restart."""
+_CLAIM_S: Final = 1
+_SECOND: Final = 10**9
+
+
+class Lease:
+    """`renewed_at` and `until` are log times."""
+
+    def __init__(self, client: RaftbookClient, account: str, tell: Callable[[str], None]) -> None:
+        self._client, self._account, self._tell = client, account, tell
+        self.renewed_at = 0
+
+    @property
+    def until(self) -> int:
+        return self.renewed_at + LEASE_S * _SECOND
+
+    @property
+    def is_held(self) -> bool:
+        return self._client.log_time_now < self.until
+
+    async def acquire(self) -> None:
+        """Claims the account once it is free. Of several claims, the last one wins."""
+        while True:
+            free_at = await self._wait_until_free()
+            timeout_s = GUARD_S + random.randrange(3_000)  # noqa: S311 (it tells claims in one log entry apart)
+            claimed_at = await self._guard(timeout_s, free_at + _CLAIM_S * _SECOND)
+            await asyncio.sleep(2 * _CLAIM_S)  # All rival claims have arrived or expired by then.
+            if await self._cancel_at() == claimed_at + timeout_s * _SECOND:
+                self.renewed_at = await self._guard(GUARD_S, claimed_at + LEASE_S * _SECOND)
+                return
+
+    async def renew(self) -> None:
+        if self._client.log_time_now >= self.renewed_at + RENEW_S * _SECOND:
+            self.renewed_at = await self._guard(GUARD_S, self.until)
+
+    async def release(self) -> None:
+        """Lets the next maker start at once. No order may be live or under way."""
+        await self._guard(0, self.until)
+        self.renewed_at = 0
+
+    async def submit(self, commands: Sequence[Mapping[str, object]]) -> list[Report]:
+        fence = {"account": self._account, "not_after": self.until}
+        return await self._client.submit_many([{**command, **fence} for command in commands], wait_s=LEASE_S)
+
+    async def _wait_until_free(self) -> int:
+        """Returns a time at which nobody had the lease. A holder that has just died may still renew it once."""
+        seen = await self._cancel_at()
+        for _ in range(2):
+            if seen is not None:
+                self._tell(f"{self._account} was in use a moment ago; waiting {LEASE_S} s to see if it still is")
+                await asyncio.sleep(LEASE_S)
+            now, before, seen = self._client.log_time_now, seen, await self._cancel_at()
+            if seen in (None, before):
+                return now
+        detail = f"another maker or program uses the account {self._account}; stop it, or use another account"
+        raise ProblemError(409, "account_in_use", detail)
+
+    async def _cancel_at(self) -> int | None:
+        return (await self._client.account(self._account, ended=0, consistency="linearizable")).get("cancel_at")
+
+    async def _guard(self, timeout_s: int, not_after: int) -> int:
+        command = {"op": "cancel_after", "account": self._account, "timeout_s": timeout_s, "not_after": not_after}
+        report = await self._client.submit(command, wait_s=RENEW_S)
+        if report["status"] != "accepted":
+            raise BusyError(f"the sign of life was refused: {report.get('detail', report['reason'])}")
+        return report["timestamp"]

@@ -1,0 +1,349 @@
+"""Keeps the rule's orders in the books. For each change in a market, it cancels all, reads its positions, and quotes.
+
+No order of the market is live or under way during that reading. The bound rests on this alone: all that the maker
+remembers only saves work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from decimal import ROUND_UP, Decimal
+from typing import TYPE_CHECKING, Final
+
+from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
+from raftbook.maker import rule
+from raftbook.maker.lease import GUARD_S, LEASE_S, Lease
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+    from raftbook.client.documents import Instrument, Position, Question, ReadOptions
+
+_FRESH: Final[ReadOptions] = {"consistency": "linearizable"}
+_LABEL: Final = "raftbook-maker"
+_LOOK_S: Final = 1.0
+"""Between two looks for new questions, halts and limits. A fill wakes the maker earlier."""
+_REST_S: Final = 0.2
+"""New quotes stand at least so long, so that a busy book is not empty most of the time."""
+_BATCH: Final = 100
+_RACES: Final = {"submission_expired", "instrument_halted", "instrument_closed", "instrument_ended", "account_blocked"}
+_LASTING_STATUSES: Final = (400, 401, 403, 404, 409)
+
+
+@dataclass
+class _Market:
+    """A question, or a single contract. `left` are the symbols that are not ruled out."""
+
+    name: str
+    asset: str
+    symbols: tuple[str, ...]
+    left: list[str]
+    is_funded: bool = False
+    quoted_for: object = None
+    open_orders: int = 0
+    in_doubt_until: int = 0
+    """An order with an unknown outcome can arrive until this log time."""
+    troubles: dict[str, str] = field(default_factory=dict)
+
+
+class Maker:
+    """Without `names`, it quotes all questions and contracts, also new ones.
+
+    `on_quote` gets a name and its prices whenever it has quoted them. `tell` gets sentences for the operator.
+    """
+
+    def __init__(
+        self,
+        client: RaftbookClient,
+        account: str,
+        names: Sequence[str],
+        subsidy: Decimal,
+        on_quote: Callable[[str, Mapping[str, str]], None],
+        tell: Callable[[str], None],
+    ) -> None:
+        self._client, self._account, self._names, self._subsidy = client, account, names, subsidy
+        self._on_quote, self._tell = on_quote, tell
+        self._lease = Lease(client, account, tell)
+        self._markets: dict[tuple[str, ...], _Market] = {}
+        self._contracts: dict[str, Instrument] = {}
+        self._positions: dict[str, Position] = {}
+        self._fees: dict[str, float] = {}
+        self._profits: dict[str, Decimal] = {}
+        self._free: dict[str, Decimal] = {}
+        self._levels = rule.LEVELS
+        self._other_orders = self._spare_orders = 0
+
+    async def check(self) -> None:
+        """Checks the names and the money, and enters nothing. Raises a RaftbookError."""
+        await self._look()
+        markets = self._markets.values()
+        for name in sorted({*self._names} - {market.name for market in markets}):
+            if name in self._contracts and (question := self._contracts[name].get("question")):
+                raise InvalidCommandError(f"{name} is an answer; name its question, {question}")
+            raise InvalidCommandError(f"{name} is no open question or contract; `raftbook instruments` lists them")
+        for asset in sorted({market.asset for market in markets}):
+            needs = [self._need(market) for market in markets if market.asset == asset]
+            loss = self._subsidy * len(needs)
+            self._tell(f"the maker needs {sum(needs):f} {asset} for stakes, and can lose at most {loss:f} {asset}")
+        lacking = [market for market in markets if not market.is_funded]
+        if lacking and (self._names or len(lacking) == len(markets)):
+            raise ProblemError(409, "insufficient_funds", lacking[-1].troubles["money"])
+        for market in lacking:
+            self._tell(f"{market.name}: {market.troubles['money']}")
+
+    async def run(self) -> None:
+        """Quotes until all named markets have ended, or until it is canceled. Then it takes the quotes away."""
+        filled, is_away = asyncio.Event(), False
+        watching = asyncio.create_task(self._watch(filled))
+        try:
+            while self._markets or not self._names:
+                filled.clear()
+                try:
+                    await self.step()
+                    is_away = False
+                except RaftbookError as error:
+                    if isinstance(error, ProblemError) and (
+                        error.status in _LASTING_STATUSES or error.code == "wrong_cluster"
+                    ):
+                        raise
+                    if not is_away:
+                        self._tell(f"the maker waits for the cluster: {error}")
+                        filled.set()
+                    is_away = True
+                await asyncio.sleep(_REST_S)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_LOOK_S):
+                        await filled.wait()
+        finally:
+            watching.cancel()
+            await self._leave()
+            await asyncio.wait([watching])
+
+    async def step(self) -> None:
+        if not self._lease.is_held:
+            await self._lease.acquire()
+            for market in self._markets.values():
+                market.quoted_for = None
+        await self._lease.renew()
+        await self._look()
+        await self._count_orders()
+        for market in self._markets.values():
+            is_due = market.is_funded and market.quoted_for != self._state(market)
+            if is_due and market.in_doubt_until < self._lease.renewed_at:
+                await self._quote(market)
+
+    async def _watch(self, filled: asyncio.Event) -> None:
+        while True:
+            with suppress(RaftbookError):  # The steps go on without this feed, and report what fails.
+                async with self._client.own_positions(self._account, interval_ms=50) as feed:
+                    async for _ in feed:
+                        filled.set()
+            await asyncio.sleep(_LOOK_S)
+
+    async def _look(self) -> None:
+        client = self._client
+        account = await client.account(self._account, ended=0, **_FRESH)
+        if account["status"] == "blocked":
+            raise ProblemError(409, "account_blocked", f"the account {self._account} is blocked; use another one")
+        # A quote that crosses a resting order pays the taker's fee.
+        self._fees = {one["symbol"]: max(float(one["maker_fee"]), float(one["taker_fee"])) for one in account["fees"]}
+        self._contracts = {
+            one["symbol"]: one
+            for one in await client.instruments(**_FRESH)
+            if "cap_price" in one and one["status"] != "ended" and one["symbol"] in self._fees
+        }
+        found = [
+            _Market(symbol, one["quote_asset"], (symbol,), [symbol])
+            for symbol, one in self._contracts.items()
+            if "question" not in one
+        ]
+        found += [_market_of(one) for one in await client.questions(ended=0, **_FRESH) if len(one["answers"]) > 1]
+        known, self._markets = self._markets, {}
+        for market in found:
+            if (market.name in self._names or not self._names) and self._open_symbols(market):
+                self._markets[market.symbols] = known.pop(market.symbols, market)
+                self._markets[market.symbols].left = market.left
+        for market in known.values():
+            self._tell(f"{market.name} has ended")
+        await self._read_positions()
+        await self._fund()
+
+    async def _fund(self) -> None:
+        """Admits markets while the money lasts. Those with trades come first, so that a restart keeps them."""
+        balances = await self._client.balances(account=self._account, **_FRESH)
+        spare = {one["asset"]: Decimal(one["free"]) + Decimal(one["held"]) for one in balances}
+        before, self._free = self._free, {one["asset"]: Decimal(one["free"]) for one in balances}
+        lacking: dict[str, Decimal] = {}
+        for market in sorted(self._markets.values(), key=lambda one: (not one.is_funded, not self._held(one))):
+            asset = market.asset
+            need = max(Decimal(0), self._need(market) - sum(paid for _, paid in self._held(market).values()))
+            if market.is_funded or need <= spare.setdefault(asset, Decimal(0)):
+                market.is_funded, spare[asset] = True, spare.get(asset, 0) - need
+                if "insufficient_funds" in market.troubles and self._free.get(asset, 0) > before.get(asset, 0):
+                    market.quoted_for = None
+                continue
+            lacking[asset] = lacking.get(asset, 0) + need
+            deposit = f"raftbook deposit {lacking[asset] - spare[asset]:f} {asset} --account {self._account}"
+            trouble = {"money": f"{self._account} has too little money to quote; lower the subsidy, or run `{deposit}`"}
+            if self._lease.is_held:  # At the start, `check` says it.
+                self._report(market, trouble)
+            market.troubles = trouble
+
+    async def _count_orders(self) -> None:
+        """Shares the limit of open orders, and finds quotes that others have canceled or an earlier maker has left."""
+        (usage,) = await self._client.usage(account=self._account, **_FRESH)
+        markets = [market for market in self._markets.values() if market.is_funded]
+        symbols = {symbol for market in markets for symbol in self._open_symbols(market)}
+        limit, count = usage["max_open_orders"], usage["open_orders"]
+        self._levels = min(rule.LEVELS, limit // (2 * len(symbols))) if limit and symbols else rule.LEVELS
+        before, self._spare_orders = self._spare_orders, limit - count
+        for market in markets:
+            if "too_many_open_orders" in market.troubles and self._spare_orders > before:
+                market.quoted_for = None
+        expected = self._other_orders + sum(market.open_orders for market in markets)
+        if count == expected or any(market.quoted_for != self._state(market) for market in markets):
+            return
+        orders = await self._client.orders(account=self._account, **_FRESH)
+        counts = Counter(order["symbol"] for order in orders)
+        for market in markets:
+            if (live := sum(counts.pop(symbol, 0) for symbol in market.symbols)) != market.open_orders:
+                market.open_orders = live
+                if "closed" not in market.troubles:
+                    market.quoted_for = None
+        left_over = {order["symbol"] for order in orders if order.get("label") == _LABEL} - symbols
+        await self._lease.submit([{"op": "cancel_all", "symbol": symbol} for symbol in sorted(left_over)])
+        self._other_orders = counts.total()
+
+    async def _quote(self, market: _Market) -> None:
+        lease, market.quoted_for = self._lease, None
+        await lease.renew()
+        reports = await lease.submit([{"op": "cancel_all", "symbol": symbol} for symbol in self._open_symbols(market)])
+        if any(report["status"] != "accepted" for report in reports):
+            if any(self._contracts[symbol]["status"] == "closed" for symbol in self._open_symbols(market)):
+                market.quoted_for = self._state(market)
+                self._report(market, {"closed": "a book is closed and takes no cancels; the maker waits"})
+            return
+        market.open_orders = 0
+        await self._read_positions()
+        if len(market.symbols) > 1:  # Read after the positions: an answer that is ruled out loses its position.
+            questions = await self._client.questions(ended=0, **_FRESH)
+            market.left = next((_market_of(one).left for one in questions if one["question"] == market.name), [])
+        orders, prices, troubles = self._plan(market, await self._profit_of_ruled_out(market))
+        has_raced = False
+        for first in range(0, len(orders), _BATCH):
+            await lease.renew()
+            market.in_doubt_until = lease.until
+            reports = await lease.submit(orders[first : first + _BATCH])
+            market.in_doubt_until = 0
+            for report in reports:
+                if report["status"] == "accepted":
+                    market.open_orders += 1
+                elif (reason := report["reason"]) in _RACES:
+                    has_raced = True
+                else:
+                    troubles.setdefault(reason, f"some quotes were refused: {report.get('detail', reason)}")
+        market.quoted_for = None if has_raced else self._state(market)
+        self._report(market, troubles)
+        if market.open_orders:
+            self._on_quote(market.name, prices)
+
+    def _plan(
+        self, market: _Market, profit: Decimal | None
+    ) -> tuple[list[dict[str, object]], dict[str, str], dict[str, str]]:
+        """Returns the orders, the prices by symbol, and the troubles by cause. The best orders come first."""
+        if len(market.left) < min(2, len(market.symbols)):
+            return [], {}, {"decided": "the result is known, so the maker stops"}
+        if profit is None:
+            return [], {}, {"history": "the maker stops: this node's history lacks the payout of a ruled-out answer"}
+        held, width = self._held(market), self._terms(self._open_symbols(market)[0]).width
+        positions = [held[symbol][0] if symbol in held else Decimal(0) for symbol in market.left]
+        cash = profit + sum(max(0, -quantity) * width - paid for quantity, paid in held.values())
+        sold = [float(-quantity * width) for quantity in positions]
+        full = rule.full_liquidity(float(self._subsidy), len(market.symbols))
+        liquidity = rule.covered_liquidity(sold, float(self._subsidy + cash), full)
+        cause = "a correction, another subsidy or other trades of the account"
+        if not liquidity:
+            spent = f"the maker stops: after {cause}, its positions can lose the subsidy or more; give it a higher one"
+            return [], {}, {"spent": spent}
+        troubles = {} if liquidity == full else {"less": f"after {cause}, it quotes less to stay within the subsidy"}
+        levels: list[list[dict[str, object]]] = [[] for _ in range(rule.LEVELS)]
+        prices = {}
+        for symbol, position, odds in zip(market.left, positions, rule.log_odds(sold, liquidity), strict=True):
+            if symbol not in self._contracts or self._contracts[symbol]["status"] not in ("trading", "auction"):
+                troubles[symbol] = f"{symbol} does not trade, so it has no quotes"
+                continue
+            terms, chance = self._terms(symbol), rule.probability(odds)
+            prices[symbol] = f"{terms.floor + round(chance * terms.ticks) * terms.tick:f}"
+            for side, room in (("buy", chance), ("sell", 1 - chance)):
+                order = {"op": "new", "symbol": symbol, "side": side, "label": _LABEL}
+                ladder = [*rule.ladder(terms, odds, liquidity, position, side)]
+                for level, (price, quantity) in zip(levels, ladder, strict=False):
+                    level.append({**order, "price": f"{price:f}", "quantity": f"{quantity:f}"})
+                if not ladder and room * terms.ticks > 2:
+                    troubles[f"{side} {symbol}"] = (
+                        f"the maker cannot {side} {symbol}; raise the subsidy, or limits such as max_position"
+                    )
+        return [order for level in levels for order in level], prices, troubles
+
+    async def _profit_of_ruled_out(self, market: _Market) -> Decimal | None:
+        """The profit in answers that have been paid out. None if the history cannot tell."""
+        paid_out = [symbol for symbol in market.symbols if symbol not in market.left and symbol not in self._positions]
+        for symbol in paid_out:
+            if symbol not in self._profits:
+                events = await self._client.settlements(account=self._account, symbol=symbol, **_FRESH)
+                if not events and events.complete_from:
+                    return None
+                self._profits[symbol] = Decimal(events[-1]["profit"] if events else 0)
+        return sum((self._profits[symbol] for symbol in paid_out), Decimal(0))
+
+    async def _leave(self) -> None:
+        if not self._lease.is_held:
+            return
+        with suppress(RaftbookError, TimeoutError):
+            async with asyncio.timeout(LEASE_S):
+                await self._lease.submit([{"op": "cancel_all"}])
+                is_sure = all(market.in_doubt_until < self._lease.renewed_at for market in self._markets.values())
+                if is_sure and not await self._client.orders(account=self._account, **_FRESH):
+                    await self._lease.release()
+                    return
+        self._tell(f"some quotes may be left; the exchange cancels them within {GUARD_S} s")
+
+    async def _read_positions(self) -> None:
+        self._positions = {one["symbol"]: one for one in await self._client.positions(account=self._account, **_FRESH)}
+
+    def _held(self, market: _Market) -> dict[str, tuple[Decimal, Decimal]]:
+        """The quantity and the amount paid, for each symbol that the account has traded."""
+        positions = filter(None, map(self._positions.get, market.symbols))
+        return {one["symbol"]: (Decimal(one["quantity"]), Decimal(one["paid"])) for one in positions}
+
+    def _state(self, market: _Market) -> object:
+        """All that the quotes depend on."""
+        contracts = [self._contracts[symbol] for symbol in self._open_symbols(market)]
+        terms = [(self._terms(one["symbol"]), one["status"], one.get("price_band")) for one in contracts]
+        return market.left, terms, self._held(market)
+
+    def _open_symbols(self, market: _Market) -> list[str]:
+        return [symbol for symbol in market.symbols if symbol in self._contracts]
+
+    def _terms(self, symbol: str) -> rule.Terms:
+        return rule.terms_of(self._contracts[symbol], self._fees[symbol], self._levels)
+
+    def _need(self, market: _Market) -> Decimal:
+        need = rule.money_needed(float(self._subsidy), len(market.symbols), len(market.left))
+        return Decimal(str(need)).quantize(self._subsidy, ROUND_UP)
+
+    def _report(self, market: _Market, troubles: dict[str, str]) -> None:
+        """Tells each trouble when it begins."""
+        for cause, sentence in troubles.items():
+            if cause not in market.troubles:
+                self._tell(f"{market.name}: {sentence}")
+        market.troubles = troubles
+
+
+def _market_of(question: Question) -> _Market:
+    answers = question["answers"]
+    left = [one["symbol"] for one in answers if "settlement_price" not in one]
+    return _Market(question["question"], question["quote_asset"], tuple(one["symbol"] for one in answers), left)
