@@ -93,6 +93,7 @@ _METAVARS: Final = {
     "trade_id": "TRADE_ID",
     "paid_asset": "PAID_ASSET",
     "explanation": "TEXT",
+    "rules": "TEXT",
     "max_position": "QUANTITY",
 }
 

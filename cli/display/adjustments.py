@@ -27,7 +27,10 @@ def adjustment_words(adjustment: Json) -> str:
 
 
 def _won_by(result: Json) -> str | None:
-    return f"won by {' and '.join(result.get('winners', [result['winner']]))}" if "winner" in result else None
+    if "winner" not in result:
+        return None
+    texts = {one["answer"]: one.get("text") for one in result.get("answers", ())}
+    return f"won by {' and '.join(texts.get(name) or name for name in result.get('winners', [result['winner']]))}"
 
 
 ADJUSTMENTS: Final = (
@@ -45,6 +48,7 @@ _ORDERS: Final = (
 )
 _ANSWERS: Final = (
     Column("symbol", "symbol"),
+    Column("answer", "text", rare=True, wrapped=True),
     Column("status", "status", rank=1),
     Column("bid", "bid", right=True, rank=2),
     Column("ask", "ask", right=True, rank=2),
@@ -115,5 +119,9 @@ def questions_view(questions: Sequence[Json]) -> Group:
     parts: list[Text | FittingTable] = []
     for one in questions:
         result = _won_by(one) or one["status"]
-        parts += [Text(f"{one['question']}, {result}: {one['title']}"), FittingTable(None, _ANSWERS, one["answers"])]
+        lines = [f"{one['question']}, {result}: {one['title']}"]
+        times = {"Deadline": one.get("end_time"), "Edited": one.get("edited_at")}
+        lines += [f"{label}: {moment(time)} UTC" for label, time in times.items() if time]
+        lines += [f"Rules: {one['rules']}"] if "rules" in one else []
+        parts += [*map(Text, lines), FittingTable(None, _ANSWERS, one["answers"])]
     return Group(*(parts or [Text("There are no questions; `raftbook question add` adds one.")]))

@@ -11,6 +11,7 @@ from cli.display.errors import WrongUsageError
 from cli.files.matcher import execute
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.listing import Fees
+from raftbook.engine.questions import symbols_added
 from raftbook.engine.state.order import Order, OrderList, order_of
 from raftbook.engine.state.terms import OrderRequest, number_in
 from raftbook.engine.trading.matching import waits_for_uncross
@@ -108,9 +109,7 @@ def _named_symbols(commands: Sequence[Command], orders: Iterable[Mapping[str, An
     parts = [part for command in commands for part in (command, *getattr(command, "orders", ()))]
     names = {getattr(part, field, None) for part in parts for field in _NAMES_OF_ORDERS} - {None}
     symbols = {symbol for part in parts if (symbol := getattr(part, "symbol", None))}
-    symbols |= {
-        f"{one.question}-{answer}" for one in commands if isinstance(one, AddQuestion) for answer in one.answers
-    }
+    symbols |= {name for one in commands if isinstance(one, AddQuestion) for name in symbols_added(one)}
     return symbols | {order["symbol"] for order in orders if names.intersection(map(order.get, _NAMES_OF_ORDERS))}
 
 

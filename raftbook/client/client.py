@@ -469,7 +469,7 @@ class RaftbookClient:
     async def add_question(
         self,
         question: str,
-        answers: Sequence[str],
+        answers: Sequence[str] | None = None,
         *,
         title: str,
         quote_asset: str,
@@ -478,12 +478,22 @@ class RaftbookClient:
         fee_account: str | None = None,
         self_trades: str | None = None,
         max_position: NumberLike | None = None,
+        rules: str | None = None,
+        end_time: TimeLike | None = None,
     ) -> Report:
-        """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER."""
+        """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER.
+
+        Answers are free text. Without them, it is a yes/no question: one contract with the symbol QUESTION.
+        `rules` say how it is decided. Trading ends at `end_time`.
+        """
         names = texts(question=question, title=title, quote_asset=quote_asset)
         fees = _named(maker_fee=maker_fee, taker_fee=taker_fee, fee_account=fee_account)
-        rules = _named(self_trades=self_trades, max_position=max_position)
-        return await self.submit({"op": "add_question", **names, "answers": answers, **fees, **rules})
+        terms = _named(self_trades=self_trades, max_position=max_position, rules=rules, end_time=end_time)
+        return await self.submit({"op": "add_question", **names, **given(answers=answers), **fees, **terms})
+
+    async def edit_question(self, question: str, *, title: str | None = None, rules: str | None = None) -> Report:
+        """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
+        return await self.submit({"op": "edit_question", **texts(question=question), **given(title=title, rules=rules)})
 
     async def settle_question(
         self, question: str, *, winner: str | None = None, winners: Sequence[str] | None = None, void: bool = False
@@ -923,6 +933,16 @@ class RaftbookClient:
         """
         return documents_of(await self._read_some("/v1/questions", read, None, ended))
 
+    async def question(self, question: str, **read: Unpack[ReadOptions]) -> Question | None:
+        """Returns one question with its rules, or None if it is unknown."""
+        try:
+            found: Table[Question] = documents_of(await self._read("/v1/questions", read, question=question))
+        except ProblemError as problem:
+            if problem.members.get("field") != "question":
+                raise
+            found = await self.questions(**read)  # An earlier release has no filter.
+        return next((one for one in found if one["question"] == question), None)
+
     async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
         """Returns all corrections and dividends, oldest first. Requires an admin key."""
         try:
@@ -944,7 +964,7 @@ class RaftbookClient:
             if value is not None and name not in ("explanation", "valid_for_s", "not_after")
         }
         if isinstance(winners := command.get("winners"), list | tuple):
-            fields["winners"] = ",".join(winners)
+            fields["winners"] = "".join(f"{one}\n" for one in winners)
         return cast("DryRun", document_of(await self._read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS))))
 
     async def dry_run_many(self, commands: Iterable[Mapping[str, object]]) -> list[DryRunReport]:

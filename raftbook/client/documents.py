@@ -158,6 +158,7 @@ EventName: TypeAlias = Literal[
     "fill_corrected",
     "money_moved",
     "trade_broken",
+    "question_edited",
 ]
 
 
@@ -455,7 +456,8 @@ class Instrument(TypedDict):
 
     A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
     `position_count` counts the accounts that have traded it and were not paid yet.
-    Feeds have no field after `status`.
+    An answer in free text has its `answer_text`. `edited_at` is the time of the last edit of its question.
+    Feeds have no field after `status`, and keep the first `title`.
     """
 
     symbol: str
@@ -491,6 +493,8 @@ class Instrument(TypedDict):
     collateral: NotRequired[str]
     position_count: NotRequired[int]
     settlement_price: NotRequired[str]
+    answer_text: NotRequired[str]
+    edited_at: NotRequired[int]
 
 
 class Position(TypedDict):
@@ -648,9 +652,13 @@ class Adjustment(TypedDict):
 
 
 class QuestionAnswer(TypedDict):
-    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book."""
+    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book.
+
+    It has a `text` if that differs from its name, `answer`.
+    """
 
     answer: str
+    text: NotRequired[str]
     symbol: str
     status: TradingStatusName
     bid: NotRequired[str]
@@ -660,9 +668,11 @@ class QuestionAnswer(TypedDict):
 
 
 class Question(TypedDict):
-    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`.
+    """A question. It is `open` until it has a result, and has a `winner` if it is `settled`.
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
+    With `yes_no`, its only answer is YES, and its winner is YES or NO. `end_time` is when all trading in it ends.
+    `edited_at` is the time of the last edit. `rules` come only if the request names the `question`.
     """
 
     question: str
@@ -671,6 +681,10 @@ class Question(TypedDict):
     status: Literal["open", "settled", "void"]
     winner: NotRequired[str]
     winners: NotRequired[list[str]]
+    yes_no: NotRequired[bool]
+    rules: NotRequired[str]
+    end_time: NotRequired[int]
+    edited_at: NotRequired[int]
     answers: list[QuestionAnswer]
 
 
@@ -1161,7 +1175,9 @@ class Event(TypedDict, total=False):
     self_trades: str
     max_position: str
     question: str
+    rules: str
     answers: list[Any]
+    end_time: int
     requested_status: str
     level: int
     imbalance_quantity: str
@@ -1213,7 +1229,6 @@ class Event(TypedDict, total=False):
     holidays: list[Any]
     phases: list[Any]
     volatility_auction_s: int
-    end_time: int
     offsets: list[Any]
     profit: str
     corrected_price: str

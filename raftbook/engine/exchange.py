@@ -41,7 +41,7 @@ from raftbook.engine.plain_calls import (
     set_price,
     set_replace,
 )
-from raftbook.engine.questions import add_question, settle_question
+from raftbook.engine.questions import add_question, edit_question, settle_question
 from raftbook.engine.schedules import coming_steps, plan_touched, run_step, set_schedule
 from raftbook.engine.session_commands import execute_for_session, forget_idle_sessions
 from raftbook.engine.sessions.invariants import check_sessions
@@ -71,6 +71,7 @@ from raftbook.vocabulary.codes import (
     UNTRIGGERED,
 )
 from raftbook.vocabulary.command_bytes import (
+    WITH_ANSWERS,
     encode_logged,
     fault_of_form,
     field_count,
@@ -95,6 +96,7 @@ from raftbook.vocabulary.commands import (
     CreateKey,
     Deposit,
     DivisibleEntry,
+    EditQuestion,
     LoggedCommand,
     Malformed,
     NewList,
@@ -222,6 +224,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     ClearBook: clear_book,
     SetAccountLimits: set_account_limits,
     AddQuestion: add_question,
+    EditQuestion: edit_question,
     SettleQuestion: settle_question,
     CorrectTrade: adjust,
     CorrectSettlement: adjust,
@@ -545,6 +548,8 @@ class Exchange(State):
 
     def _execute_object(self, command: Command) -> Order | bytes | None:
         command = fault_of_form(type(command), field_count(command), self.feature_level) or converted(command)
+        if type(command) in WITH_ANSWERS:
+            command = decode_command(encode_command(command), self.feature_level)
         if isinstance(command, Malformed):
             self._execute_malformed(command)
             return None

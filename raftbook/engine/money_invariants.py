@@ -121,6 +121,10 @@ def check_results(state: State, trusts_archive: bool) -> None:
             if instrument.question not in results:
                 answers = catalog.questions[instrument.question]
                 results[instrument.question] = [catalog.book(answer).settlement_price for answer in answers]
+    for wording in catalog.wordings.values():
+        symbols = catalog.questions.get(wording.question, [])
+        fits = len(wording.answer_texts or symbols) == len(symbols) > 0 and wording.is_yes_no == (len(symbols) == 1)
+        require(fits, f"{wording.question}: the texts of a question fit its contracts")
     for question, prices in results.items():
         total = sum([price or 0 for price in prices])
         require(total == (0 if None in prices else WINNING_PRICE), f"{question}: the results add up to 1, or are all 0")

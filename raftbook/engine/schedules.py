@@ -44,7 +44,7 @@ def set_schedule(state: State, command: SetSchedule) -> None:
     schedule = Schedule._make([getattr(command, name) for name in Schedule._fields])
     fault = fault_of_schedule(schedule, state.feature_level)
     is_over = schedule.end_time is not None and schedule.end_time <= time
-    if fault is None and is_over and not _is_founding(state):
+    if fault is None and is_too_late(state, schedule.end_time):
         fault = "end_time has passed; enter a later one, or set the status ended"
     if fault is not None:
         state.refuse(Reason.INVALID_SCHEDULE, fault, book)
@@ -61,6 +61,11 @@ def set_schedule(state: State, command: SetSchedule) -> None:
         if _calm_at(book, calendar) <= time:
             change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
     plan(state, book)
+
+
+def is_too_late(state: State, end_time: int | None) -> bool:
+    time: int = state.writer.time
+    return end_time is not None and end_time <= time and not _is_founding(state)
 
 
 def _is_founding(state: State) -> bool:

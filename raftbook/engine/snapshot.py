@@ -48,6 +48,7 @@ from raftbook.vocabulary.records import (
     KeyRecord,
     NodeRecord,
     Schedule,
+    Wording,
 )
 from raftbook.vocabulary.snapshot_rows import (
     AdjustmentRow,
@@ -67,6 +68,7 @@ from raftbook.vocabulary.snapshot_rows import (
     RefusedOrderRow,
     ScheduleRow,
     VenueRow,
+    WordingRow,
     decode_archived,
     plain,
     read_row,
@@ -148,6 +150,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         plain(state.adjustments.records, level) or None,
         [packed for packed in state.catalog.stored.values() if isinstance(packed, bytes)] or None,
         [[trade_id, *previous] for trade_id, previous in state.adjustments.previous_trades.items()] or None,
+        plain([*state.catalog.wordings.values()], level) or None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -333,7 +336,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _restore_nodes(state, row)
     _restore_limits(state, row.account_limits)
     _restore_adjustments(state, row.adjustments)
-    state.adjustments.previous_trades = {own: (other, price) for own, other, price in row.previous_trades or []}
+    _restore_level_7(state, row)
 
     money = row.money
     own_fees = {} if money is None else _restore_accounts(state, money)
@@ -393,6 +396,14 @@ def _restore_limits(state: State, row: LimitsRow | None) -> None:
     limiter.used_until.update(row.used_until)
     if _limits_of(state) != plain(row, state.feature_level):
         raise ValueError("snapshot: the limits of accounts are not sorted, occur twice, or say nothing")
+
+
+def _restore_level_7(state: State, row: ExchangeRow) -> None:
+    state.adjustments.previous_trades = {own: (other, price) for own, other, price in row.previous_trades or []}
+    for item in row.wordings or []:
+        let_others_run()
+        wording = Wording._make(read_row(WordingRow, item, state.feature_level))
+        state.catalog.wordings[wording.question] = wording
 
 
 def _restore_adjustments(state: State, rows: list[object] | None) -> None:

@@ -18,12 +18,12 @@ from raftbook.engine.adjustments import (
 )
 from raftbook.engine.contracts import answers_of
 from raftbook.engine.instrument.amounts import Refusal, decimal_text
-from raftbook.engine.questions import is_void, settlement_prices
+from raftbook.engine.questions import NO, answer_of, is_void, settlement_prices, wording_of
 from raftbook.queries import State
 from raftbook.vocabulary.commands import Command, CorrectPayment, CorrectQuestion, CorrectTrade, SettleQuestion
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
-from raftbook.vocabulary.records import AdjustmentRecord
+from raftbook.vocabulary.records import AdjustmentRecord, Wording
 from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, MAX_INTEGER, Number, Reason
 
 _DIVIDENDS_NAMED: Final = 10
@@ -158,5 +158,22 @@ def orders_of_debtors(state: State, outcome: Outcome) -> list[OrderState]:
     return [order for name in names for order in state.exchange.orders(name) if order.symbol not in ending]
 
 
-def is_void_question(state: State, question: str) -> bool:
-    return is_void(answers_of(state.exchange, question))
+class QuestionFacts(NamedTuple):
+    """`names` are those of its answers. `end_time` is the last of theirs, if all that were not ruled out have one."""
+
+    wording: Wording
+    names: list[str]
+    winners: list[str]
+    is_void: bool
+    end_time: int | None
+
+
+def facts_of_question(state: State, question: str) -> QuestionFacts:
+    books, wording = answers_of(state.exchange, question), wording_of(state.exchange, question)
+    winners = [answer_of(question, book.symbol) for book in books if book.settlement_price]
+    if wording.is_yes_no and books[0].settlement_price == 0:
+        winners = [NO]
+    running = [book for book in books if book.listing.contract and not book.listing.contract.is_ruled_out]
+    ends = [book.calendar.schedule.end_time or 0 if book.calendar else 0 for book in running]
+    names = [answer_of(question, book.symbol) for book in books]
+    return QuestionFacts(wording, names, winners, is_void(books), max(ends, default=None) if all(ends) else None)

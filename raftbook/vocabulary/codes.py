@@ -135,6 +135,7 @@ ADJUSTMENT_REJECTED: Final = 51
 FILL_CORRECTED: Final = 52
 MONEY_MOVED: Final = 53
 TRADE_BROKEN: Final = 54
+QUESTION_EDITED: Final = 55
 
 ORDER_FILLED: Final = 0
 """An events.OrderFilled begins with it. It is no event."""

@@ -24,7 +24,10 @@ from raftbook.vocabulary.commands import (
     SESSION_COMMANDS,
     TAIL,
     UNKNOWN_TYPE,
+    AddQuestion,
     Command,
+    CorrectQuestion,
+    EditQuestion,
     LoggedCommand,
     Malformed,
     NewList,
@@ -32,6 +35,7 @@ from raftbook.vocabulary.commands import (
     SessionCommand,
     SessionLogon,
     SessionRequest,
+    SettleQuestion,
     Uncross,
     field_counts,
 )
@@ -58,6 +62,7 @@ from raftbook.vocabulary.types import (
     MOST_LIST_ORDERS,
     NEWEST_LEVEL,
     VENUE_LEVEL,
+    WORDING_LEVEL,
     Number,
     TradingStatus,
 )
@@ -67,6 +72,11 @@ COMMAND_VERSION: Final = 1
 MAX_COMMAND_BYTES: Final = 1024
 """A longer command is refused. No list whose fields go together is longer."""
 _MAX_BYTES_WITHOUT_LISTS: Final = 512
+MAX_QUESTION_BYTES: Final = 5_000
+"""The limit of a command that adds or edits a question, from WORDING_LEVEL on. Escaped as JSON, it fits a request."""
+_LONG_TYPES: Final = [encode_item(COMMAND_CLASSES.index(kind)) for kind in [AddQuestion, EditQuestion]]
+WITH_ANSWERS: Final[list[Any]] = [AddQuestion, SettleQuestion, CorrectQuestion]
+"""Below WORDING_LEVEL, these commands take only names as answers."""
 
 _MAX_COMMAND_DEPTH: Final = 4
 _NO_QUANTITY: Final = [0, 0]
@@ -142,6 +152,8 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
     result is what releases of that level make of the bytes.
     """
     most_bytes = MAX_COMMAND_BYTES if feature_level >= LONG_COMMANDS_LEVEL else _MAX_BYTES_WITHOUT_LISTS
+    if len(raw) > most_bytes and feature_level >= WORDING_LEVEL and raw[2:4] in _LONG_TYPES:
+        most_bytes = MAX_QUESTION_BYTES
     if len(raw) > most_bytes:
         return Malformed(f"longer than {most_bytes} bytes")
     try:
@@ -265,6 +277,8 @@ def fault_of_tail(order: Command) -> Malformed | None:
 
 def first_level(command: Command) -> int:
     """The feature level from which on the log can have this command."""
+    if type(command) in WITH_ANSWERS and type(decode_command(encode_command(command), WORDING_LEVEL - 1)) is Malformed:
+        return WORDING_LEVEL
     least = max(FIRST_LEVELS.get(type(command), 1), VENUE_LEVEL if _has_value_of_venue(command) else 1)
     for level in range(NEWEST_LEVEL, max(2, least), -1):
         if field_count(command) not in field_counts(type(command), level - 1):
@@ -300,6 +314,9 @@ def _read(field: Field, value: object, values: list[object], feature_level: int)
         if value != _NO_QUANTITY:
             raise _InvalidFieldError(f"quantity must be [0, 0] in an order with {amount}")
         return NO_QUANTITY
+    kind = field.kind
+    if feature_level < WORDING_LEVEL and isinstance(kind, Items) and kind.at_level_6 is not None:
+        return _read_items(name, kind.at_level_6, value)
     if value is None and is_optional:
         return None
     return _read_value(field, value, values, feature_level, is_optional)
@@ -316,6 +333,8 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
     if isinstance(kind, Text):
         if feature_level == 1 and kind.at_level_1 is not None:
             kind = kind.at_level_1
+        if feature_level < WORDING_LEVEL and kind.at_level_6 is not None:
+            kind = kind.at_level_6
         if type(value) is not str or not kind.allows(value):
             raise _InvalidFieldError(f"{name} must be {kind.allowed}")
         return value

@@ -24,8 +24,8 @@ from raftbook.vocabulary.fields import (
     Added,
     Address,
     Amount,
-    Answer,
-    Answers,
+    AnswerText,
+    AnswerTexts,
     Asset,
     ClientListId,
     ClientOrderId,
@@ -52,6 +52,7 @@ from raftbook.vocabulary.fields import (
     PublicKey,
     Question,
     Reference,
+    Rules,
     StatusAfterAuction,
     Symbol,
     Text,
@@ -496,11 +497,14 @@ class SetAccountLimits(NamedTuple):
 
 
 class AddQuestion(NamedTuple):
-    """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER."""
+    """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER.
+
+    From feature level 7 on, answers are free text. Without any, it is a yes/no question: one contract named QUESTION.
+    """
 
     question: Question
     title: Title
-    answers: Answers
+    answers: AnswerTexts | None
     quote_asset: Asset
     maker_fee: Annotated[Number, _MAKER_FEE] | None = None
     taker_fee: Annotated[Number, _TAKER_FEE] | None = None
@@ -508,10 +512,21 @@ class AddQuestion(NamedTuple):
     self_trades: Annotated[SelfTrades, Word(SelfTrades), _SELF_TRADES._replace(level=6)] | None = None
     max_position: Annotated[Number, _MAX_POSITION] | None = None
     not_after: Time | None = None
+    rules: Annotated[Rules, Added(7, "How the question is decided, as plain text.")] | None = None
+    end_time: Annotated[Time, Added(7, "The deadline, at which trading ends.")] | None = None
+
+
+class EditQuestion(NamedTuple):
+    """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
+
+    question: Question
+    title: Title | None = None
+    rules: Rules | None = None
+    not_after: Time | None = None
 
 
 _VOID: Final = Added(6, "Instead of a winner: the answers share equally.")
-Winners = Annotated[Answers, Added(7, "Instead of one winner: these answers share equally.")]
+Winners = Annotated[AnswerTexts, Added(7, "Instead of one winner: these answers share equally.")]
 AllowDebt = Annotated[bool, Flag(), Added(7, "Lets an account fall below its credit. It then owes what it lacks.")]
 
 
@@ -519,7 +534,7 @@ class SettleQuestion(NamedTuple):
     """Ends the trading in all answers, and settles them. It has exactly one of `winner`, `winners` and `void`."""
 
     question: Question
-    winner: Answer | None = None
+    winner: AnswerText | None = None
     void: Annotated[bool, Flag(), _VOID] | None = None
     not_after: Time | None = None
     winners: Winners | None = None
@@ -574,7 +589,7 @@ class CorrectQuestion(NamedTuple):
 
     question: Question
     explanation: Explanation
-    winner: Answer | None = None
+    winner: AnswerText | None = None
     void: Annotated[bool, Flag(), _VOID] | None = None
     not_after: Time | None = None
     winners: Winners | None = None
@@ -652,6 +667,7 @@ Command = (
     | CorrectQuestion
     | PayDividend
     | CorrectPayment
+    | EditQuestion
     | Malformed
 )
 
@@ -725,6 +741,7 @@ TABLE: Final = (
     Row(33, "correct_question", CorrectQuestion, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(36, "edit_question", EditQuestion, 7, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -741,6 +758,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     ReplaceOrder: {6: 1, 9: 1},
     AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
     SetLimits: {9: 1, 10: 6},
+    AddQuestion: {10: 1, 12: 7},
     SettleQuestion: {4: 1, 5: 7},
     CorrectTrade: {3: 1, 17: 1, len(CorrectTrade._fields): 7},
     CorrectSettlement: {4: 1, 5: 7},

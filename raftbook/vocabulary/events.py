@@ -32,10 +32,13 @@ from raftbook.vocabulary.fields import (
     OrderId,
     Price,
     Quantity,
+    Question,
     Reference,
+    Rules,
     Symbol,
     Time,
     Tip,
+    Title,
 )
 from raftbook.vocabulary.records import (
     AccountRecord,
@@ -351,6 +354,17 @@ class AccountLimitsEvent(Struct, frozen=True, array_like=True, gc=False):
     allowance: Index
 
 
+class QuestionEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A question was edited, and has this title and these rules from now on. The event is not on the tape."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    question: Question
+    title: Title
+    rules: Rules | None
+
+
 class ScheduleEvent(Struct, frozen=True, array_like=True, gc=False):
     """An instrument has a new schedule. If the event has none of its fields, the schedule was removed."""
 
@@ -573,6 +587,7 @@ Event = (
     | FillCorrection
     | MovementEvent
     | TradeBroken
+    | QuestionEvent
 )
 
 
@@ -632,6 +647,7 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     FillCorrection,
     MovementEvent,  # money_moved
     TradeBroken,
+    QuestionEvent,  # question_edited
 )
 """By the number of the event's kind."""
 

@@ -76,6 +76,8 @@ class Text(NamedTuple):
     """What JSON may have, if that is less than in the log."""
     most_bytes: int = 0
     """In UTF-8, if the pattern allows more than ASCII."""
+    at_level_6: Text | None = None
+    """What the log may have up to that feature level, if that is less."""
 
     def allows(self, text: str) -> bool:
         return self.pattern.fullmatch(text) is not None and not 0 < self.most_bytes < len(text.encode())
@@ -149,6 +151,8 @@ class Items(NamedTuple):
     most: int
     noun: str
     example: str
+    at_level_6: Items | None = None
+    """What the log must have up to that feature level, if that is less. The field is not optional there."""
 
     @property
     def checked(self) -> Any:
@@ -244,6 +248,20 @@ TITLE: Final = Text(
 _EXPLANATION: Final = TITLE._replace(example="The price was mistyped.", noun="explanation")
 _QUESTION: Final = _SYMBOL._replace(example="RACE", noun="name")
 ANSWER: Final = _SYMBOL._replace(example="ANN", noun="name")
+ANSWER_TEXT: Final = Text(
+    re.compile(r"[^\x00-\x20\x7f-\x9f](?:[^\x00-\x1f\x7f-\x9f]{0,78}[^\x00-\x20\x7f-\x9f])?"),
+    "1 to 80 characters, without control characters or spaces at the ends",
+    "New York",
+    "answer",
+    at_level_6=ANSWER,
+)
+_RULES: Final = Text(
+    re.compile(r"[^\x00-\x08\x0b-\x1f\x7f-\x9f]{1,3000}"),
+    "1 to 3000 bytes without control characters, except line feeds and tabs",
+    "The airport's weather report decides.",
+    "text",
+    most_bytes=3000,
+)
 _TIME_ZONE: Final = Text(
     TIME_ZONE_PATTERN,
     "1 to 64 of A-Z a-z 0-9 _ + - /",
@@ -283,6 +301,8 @@ Title = Annotated[str, TITLE, schema(TITLE)]
 Explanation = Annotated[str, _EXPLANATION, schema(_EXPLANATION)]
 Question = Annotated[str, _QUESTION, schema(_QUESTION)]
 Answer = Annotated[str, ANSWER, schema(ANSWER)]
+AnswerText = Annotated[str, ANSWER_TEXT, schema(ANSWER_TEXT)]
+Rules = Annotated[str, _RULES, schema(_RULES)]
 TimeZone = Annotated[str, _TIME_ZONE, schema(_TIME_ZONE)]
 Duration = Annotated[int, DURATION, schema(DURATION)]
 
@@ -321,7 +341,11 @@ HOLIDAYS: Final = Items(Annotated[int, Meta(ge=0, le=LAST_DAY)], 64, "dates from
 PHASES: Final = Items(Phase, 16, "phases", '{"at": "09:00", "status": "trading"}')
 OFFSETS: Final = Items(Offset, 48, "offsets", '{"from_s": 1806195600, "offset_s": 7200}')
 ANSWERS: Final = Items(Annotated[str, Meta(pattern=rf"\A{SYMBOL_PATTERN.pattern}\Z")], MOST_ANSWERS, "names", '"ANN"')
+ANSWER_TEXTS: Final = Items(
+    Annotated[str, Meta(pattern=rf"\A{ANSWER_TEXT.pattern.pattern}\Z")], MOST_ANSWERS, "answers", '"New York"', ANSWERS
+)
 
+AnswerTexts = Annotated[tuple[str, ...], ANSWER_TEXTS]
 Answers = Annotated[tuple[str, ...], ANSWERS]
 Days = Annotated[tuple[Weekday, ...], DAYS]
 Holidays = Annotated[tuple[int, ...], HOLIDAYS]

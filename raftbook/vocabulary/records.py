@@ -10,6 +10,7 @@ from raftbook.vocabulary.fields import (
     Address,
     Answer,
     Answers,
+    AnswerTexts,
     Asset,
     Bound,
     Count,
@@ -35,6 +36,7 @@ from raftbook.vocabulary.fields import (
     Quantity,
     Question,
     Reference,
+    Rules,
     Symbol,
     TickSize,
     Time,
@@ -124,6 +126,20 @@ class Instrument(NamedTuple):
             self.max_open_orders,
             self.max_position,
         )
+
+
+class Wording(NamedTuple):
+    """The texts of a question that its instruments lack. They are stored once, and are not on the tape.
+
+    It has `answer_texts` only if they differ from the names in the symbols, and a `title` only after an edit.
+    """
+
+    question: Question
+    is_yes_no: bool = False
+    answer_texts: AnswerTexts | None = None
+    rules: Rules | None = None
+    title: Title | None = None
+    edited_at: Time | None = None
 
 
 class Schedule(NamedTuple):

@@ -44,6 +44,7 @@ from raftbook.vocabulary.records import (
     NodeRecord,
     Schedule,
     SessionRecord,
+    Wording,
 )
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
@@ -428,6 +429,9 @@ class LimitsRow(_Row):
     used_until: list[tuple[_Account, Positive]]
 
 
+WordingRow: Final = _tuple_row(Wording)
+
+
 class ExchangeRow(_Row):
     """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
 
@@ -440,6 +444,7 @@ class ExchangeRow(_Row):
     `adjustments` has an AdjustmentRow for each, by id. It is left out if there are none.
     `archive` has the bytes of each ArchivedRow, by place, and is left out without any. `books` fill the other places.
     `previous_trades` has the ids of trades that were taken back, each with the id and price of the trade before it.
+    `wordings` has a WordingRow for each question that has a Wording, and is left out without any.
     """
 
     version: int
@@ -461,6 +466,7 @@ class ExchangeRow(_Row):
     adjustments: Annotated[list[Any], Added(6)] | None = None
     archive: Annotated[list[Any], Added(7)] | None = None
     previous_trades: Annotated[list[tuple[Positive, Positive, Natural]], Added(7)] | None = None
+    wordings: Annotated[list[Any], Added(7)] | None = None
 
 
 class TradesRow(_Row):

@@ -100,6 +100,9 @@ ARCHIVE_LEVEL: Final = 7
 BROKEN_TRADES_LEVEL: Final = 7
 """From this feature level on, a trade that was taken back is public, and sets no price."""
 
+WORDING_LEVEL: Final = 7
+"""From this level on, a question can be yes/no, and can have free texts, rules and a deadline."""
+
 DEBTS_LEVEL: Final = 7
 """From this feature level on, an adjustment can leave a debt, and its check of funds counts all that it pays."""
 
@@ -555,6 +558,7 @@ class EventKind(_LabelledEnum):
     FILL_CORRECTED = codes.FILL_CORRECTED
     MONEY_MOVED = codes.MONEY_MOVED
     TRADE_BROKEN = codes.TRADE_BROKEN
+    QUESTION_EDITED = codes.QUESTION_EDITED
 
 
 class Reason(StrEnum):

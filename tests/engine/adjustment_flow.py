@@ -12,6 +12,7 @@ from raftbook.engine import (
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
+    EditQuestion,
     ListType,
     NewList,
     NewOrder,
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine import Command, Exchange, Instrument
 
+TEXTS: Final = ("New York", "東京", "A2", "new york", "B" * 30)
 ANSWERS: Final = ("ANN", "BEN", "CAT")
 OF_ADJUSTMENTS: Final = (
     *("adjustment_made", "fill_corrected", "trade_broken", "money_moved"),
@@ -83,16 +85,30 @@ class AdjustmentFlow:
         kinds = {self._order: 30, self._list: 4, self._replace: 4, self._correct_trade: 12, self._limit: 3}
         kinds |= {self._settle_question: 1, self._settle: 2, self._correct_result: 7, self._dividend: 4}
         kinds |= {self._withdraw: 1, self._question: 1, self._contract: 0.5}
-        kinds |= {self._payment: 5} if exchange.feature_level >= DEBTS_LEVEL else {}
+        kinds |= {self._payment: 5, self._edit: 1} if exchange.feature_level >= DEBTS_LEVEL else {}
         drawn = [kind() for kind in self._numbers.choices([*kinds], [*kinds.values()], k=self._numbers.randrange(4))]
         return [self._varied(command) for one in drawn for command in (one if isinstance(one, list) else [one])]
 
     def _varied(self, command: Command) -> Command:
         """With the options of feature level 7."""
         numbers, fields = self._numbers, command._fields if self._exchange.feature_level >= DEBTS_LEVEL else ()
-        if "winners" in fields and numbers.random() < 0.4:
+        if "answers" in fields and numbers.random() < 0.5:
+            end_time = numbers.choice((None, None, 1, self._exchange.writer.time + DAY_NS))
+            answers = numbers.choice((None, None, TEXTS, tuple(numbers.choices(TEXTS, k=3))))
+            command = command._replace(answers=answers, rules=numbers.choice((None, "A vote.")), end_time=end_time)
+        if "winners" in fields and (wording := self._exchange.catalog.wordings.get(command.question)):
+            texts = ("yes", "NO", "No") if wording.is_yes_no else (*(wording.answer_texts or ANSWERS), "A3")
+            result = numbers.choice([{"winner": one} for one in texts] + [{"winners": tuple(numbers.sample(texts, 2))}])
+            command = command if command.void else command._replace(**{"winner": None, **result})
+        elif "winners" in fields and numbers.random() < 0.4:
             command = command._replace(winner=None, winners=tuple(numbers.choices(ANSWERS, k=numbers.randint(1, 3))))
         return command._replace(allow_debt=True) if "allow_debt" in fields and numbers.random() < 0.5 else command
+
+    def _edit(self) -> EditQuestion:
+        choice = self._numbers.choice
+        return EditQuestion(
+            choice(self._questions[-3:]), choice((None, "Who wins?", "Who?")), choice((None, "A vote."))
+        )
 
     def _payment(self) -> list[Command]:
         """About what an account has or has free. A debtor gets it, so debts come and go."""

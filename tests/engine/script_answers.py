@@ -33,6 +33,7 @@ from raftbook.engine import (
     OrderType,
     PositionEvent,
     PositionRecord,
+    QuestionEvent,
     Rejection,
     ScheduleEvent,
     SelfTradePrevention,
@@ -63,7 +64,7 @@ def render_execution(exchange: Exchange, execution: Execution) -> list[str]:
     return lines
 
 
-def render_event(exchange: Exchange, event: Event) -> str:
+def render_event(exchange: Exchange, event: Event) -> str:  # noqa: PLR0915 (a case for each event)
     symbol, sequence = getattr(event, "symbol", None), getattr(event, "sequence", None)
     words = [f"{symbol}/{sequence}" if sequence is not None else "-", event.kind.label]
     match event:
@@ -108,6 +109,8 @@ def render_event(exchange: Exchange, event: Event) -> str:
             words.append(_render_node(event.node))
         case AccountLimitsEvent():
             words.append(f"{event.account or 'venue'}: {event.max_open_orders} orders, allowance {event.allowance}")
+        case QuestionEvent():
+            words.append(f"{event.question}: {event.title} {event.rules}")
         case SessionEvent():
             words.append(_render_session(event.session))
         case SessionRejection():

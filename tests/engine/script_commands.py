@@ -5,6 +5,7 @@ Whatever a line says that no command could carry is a ValueError, so that a slip
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, TypeVar
 
 from raftbook.engine import (
@@ -24,6 +25,7 @@ from raftbook.engine import (
     CorrectTrade,
     CreateKey,
     Deposit,
+    EditQuestion,
     FeeAsset,
     ListType,
     Malformed,
@@ -76,7 +78,7 @@ MODES = {mode.label: mode for mode in SelfTradePrevention}
 
 
 def parse_command(line: str) -> Command:
-    words = line.split()
+    words = shlex.split(line) if '"' in line else line.split()
     if words[0] == "malformed":
         return Malformed(" ".join(words[1:]))
     if "[" in line:
@@ -236,7 +238,12 @@ def _adjustment(plain: list[str], named: dict[str, str]) -> Command:
     match plain:
         case ["question", name, "answers", *answers]:
             fee, most = _optional(named, "taker", _number), _optional(named, "max_position", _number)
-            return AddQuestion(name, "Who?", tuple(answers), named.pop("quote"), taker_fee=fee, max_position=most)
+            added = AddQuestion(
+                name, "Who?", tuple(answers) or None, named.pop("quote"), taker_fee=fee, max_position=most
+            )
+            return added._replace(rules=named.pop("rules", None), end_time=_optional(named, "end", parse_time))
+        case ["question", name, "edit"]:
+            return EditQuestion(name, named.pop("title", None), named.pop("rules", None))
         case ["question", name, "won_by", winner]:
             return SettleQuestion(name, winner)
         case ["question", name, "won_by", *winners]:

@@ -22,6 +22,7 @@ from raftbook.engine import (
     CorrectSettlement,
     CorrectTrade,
     Deposit,
+    EditQuestion,
     Entry,
     ListType,
     Malformed,
@@ -64,6 +65,7 @@ LIST = NewList(
 TAKEN_BACK = CorrectTrade(1, "why", None, "USED", 1, ONE, ONE, Side.SELL, None, "carol", 2, "c1", None, "dave", 3, "d1")
 COMMANDS = (
     AddQuestion("POLL", "Who?", ("ANN", "BEN"), "USD"),
+    EditQuestion("RACE", "Who else?"),
     SettleQuestion("RACE", "ANN"),
     TAKEN_BACK,
     CorrectSettlement("SNOW", Number(0, 0), "why"),
@@ -134,6 +136,7 @@ REFUSED = (
     (SetLimits("ACME"), Reason.INVALID_INSTRUMENT),
     (ClearBook("RAIN"), Reason.INSTRUMENT_ENDED),
     (AddQuestion("RACE", "Who?", ("ANN", "BEN"), "USD"), Reason.INSTRUMENT_EXISTS),
+    (EditQuestion("CUP", "Who else?"), Reason.ALREADY_SETTLED),
     (SettleQuestion("RACE", "EVE"), Reason.INVALID_QUESTION),
     (TAKEN_BACK._replace(trade_id=2), Reason.UNKNOWN_TRADE),
     (CorrectSettlement("RAIN", ONE, "why"), Reason.NOT_SETTLED),

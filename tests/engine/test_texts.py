@@ -83,7 +83,7 @@ def declared_texts() -> Iterator[str]:
     yield from (f"label: {member.label}" for member in (*OrderStatus, *OrderType))
     for command in (*COMMAND_CLASSES[1:], *SESSION_COMMANDS.values()):
         for field in fields_of(command):
-            for kind in (field.kind, getattr(field.kind, "at_level_1", None), getattr(field.kind, "at_level_3", None)):
+            for kind in (field.kind, *(getattr(field.kind, f"at_level_{level}", None) for level in (1, 3, 6))):
                 parts = [getattr(kind, part, "") for part in ("allowed", "fault", "most", "noun", "lowest", "highest")]
                 if kind is not None:
                     yield " ".join([f"field {field.name}:", *(str(part) for part in parts if part != "")])

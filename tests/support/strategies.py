@@ -6,6 +6,7 @@ from base64 import urlsafe_b64encode
 
 from hypothesis import strategies as st
 
+from raftbook.engine import EditQuestion
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
@@ -248,12 +249,15 @@ of_adjustments: st.SearchStrategy[Command] = st.one_of(
         AddQuestion,
         symbols,
         titles,
-        st.lists(symbols, min_size=1, max_size=3).map(tuple),
+        st.none() | st.lists(symbols | st.just('東京, "JP"'), min_size=1, max_size=3).map(tuple),
         symbols,
         *terms_of_questions,
         optional_numbers,
         not_after,
+        st.none() | titles,
+        not_after,
     ),
+    built(EditQuestion, symbols, st.none() | titles, st.none() | titles | st.just("a\nb"), not_after),
     built(SettleQuestion, symbols, *results, not_after, winners),
     built(
         CorrectTrade,

@@ -24,6 +24,7 @@ from raftbook.vocabulary.commands import (
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
+    EditQuestion,
     PayDividend,
     SettleQuestion,
 )
@@ -32,10 +33,10 @@ app = typer.Typer()
 correct_app = typer.Typer(
     help="Take back a trade, enter another result, move money, or list corrections.", no_args_is_help=True
 )
-question_app = typer.Typer(help="Add, settle and list questions with several answers.", no_args_is_help=True)
+question_app = typer.Typer(help="Add, edit, settle and list questions.", no_args_is_help=True)
 
 _REASON: Final = "Why, in words that the traders can read."
-_WINNER: Final = "The answer that wins, such as ANN. Repeat it for winners that share equally."
+_WINNER: Final = "The answer that wins: its text, or yes or no. Repeat it for winners that share equally."
 Winners = Annotated[list[str] | None, typer.Option("--winner", metavar="WINNER", help=_WINNER)]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
 Trade = Annotated[
@@ -62,7 +63,18 @@ Dividend = Annotated[
         from_account="The account that pays.",
     ),
 ]
-NewQuestion = Annotated[Any, options.fields_of_command(AddQuestion, "question", without=("answers",))]
+NewQuestion = Annotated[
+    Any,
+    options.fields_of_command(
+        AddQuestion,
+        "question",
+        without=("answers",),
+        end_time="The deadline, such as 2027-05-01T00:00:00Z. Trading ends then.",
+    ),
+]
+Edited = Annotated[
+    Any, options.fields_of_command(EditQuestion, "question", title="The new title.", rules="The new rules.")
+]
 Settled = Annotated[Any, options.fields_of_command(SettleQuestion, "question", without=("winner", "winners"))]
 Payment = Annotated[
     Any,
@@ -204,12 +216,26 @@ def dividend(
 def add(
     *,
     fields: NewQuestion,
-    answers: list[str] = options.text("--answer", "NAME", "An answer, such as ANN. Give two or more.", default=...),
+    answers: list[str] | None = options.text("--answer", "TEXT", "An answer. Give two or more, or none for yes/no."),
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Adds a question. Each answer is a contract from 0 to 1, with the symbol QUESTION-ANSWER."""
-    submit_and_report(AddQuestion, {**fields, "answers": list(answers)}, access=access, output=output)
+    """Adds a question. Each answer is a contract from 0 to 1, with the symbol QUESTION-ANSWER.
+
+    A yes/no question is one contract, with the symbol QUESTION.
+    """
+    if sorted(one.lower() for one in answers or ()) == ["no", "yes"]:
+        tell("warning: each answer gets its own book; for a yes/no question with one book, leave out --answer")
+    submit_and_report(AddQuestion, {**fields, "answers": list(answers or ()) or None}, access=access, output=output)
+
+
+@question_app.command()
+@options.grouped
+def edit(*, fields: Edited, access: Access, output: options.Output = None) -> None:
+    """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
+    if fields["title"] is None and fields["rules"] is None:
+        raise WrongUsageError("give --title, --rules or both")
+    submit_and_report(EditQuestion, fields, access=access, output=output)
 
 
 @question_app.command()
@@ -232,7 +258,21 @@ def settle(
 @question_app.command("list")
 @options.grouped
 def list_questions(
-    *, ended: options.Ended = None, read: options.Read, access: Access, output: options.Output = None
+    *,
+    name: str | None = typer.Argument(None, metavar="[QUESTION]", help="Only this question, with its rules."),
+    ended: options.Ended = None,
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
 ) -> None:
     """Lists the questions, with the prices and the results of their answers."""
-    print_result(talk(access, lambda client: client.questions(ended=ended, **read._asdict())), output, questions_view)
+    if name is None:
+        found = list(talk(access, lambda client: client.questions(ended=ended, **read._asdict())))
+    elif ended is not None:
+        raise WrongUsageError("give either a question or --ended")
+    elif one := talk(access, lambda client: client.question(name, **read._asdict())):
+        found = [one]
+    else:
+        tell(f"there is no question {name}; `raftbook question list` shows the questions that exist")
+        raise typer.Exit(ExitCode.FAILED)
+    print_result(found, output, questions_view)

@@ -21,7 +21,7 @@ from raftbook.cluster.config.cluster import (
 )
 from raftbook.cluster.config.toml_tables import Table, shortened
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.questions import symbol_of
+from raftbook.engine.questions import symbols_added
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.security.certificates import HOST_NAME_PATTERN
@@ -232,7 +232,7 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
 
 
 def symbols_of(instruments: Sequence[AddInstrument], questions: Sequence[AddQuestion]) -> list[str]:
-    answers = [symbol_of(one.question, answer) for one in questions for answer in one.answers]
+    answers = [symbol for one in questions for symbol in symbols_added(one)]
     return [*(one.symbol for one in instruments), *answers]
 
 
@@ -246,6 +246,9 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
     fresh = Exchange(feature_level=NEWEST_LEVEL)
     fresh.apply(1, Entry(1, (Run("configuration", 1, (*config.assets, *config.questions)),)))
     configured = {one.symbol: Schedule._make(one[1:-1]) for one in config.schedules}
+    configured |= {
+        name: Schedule(end_time=one.end_time) for one in config.questions if one.end_time for name in symbols_added(one)
+    }
     found = {
         "instruments": [
             one.symbol for one in config.instruments if instrument_of(one) != exchange.instruments.get(one.symbol)
@@ -254,6 +257,7 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
             one.question
             for one in config.questions
             if any(fresh.instruments.get(name) != exchange.instruments.get(name) for name in symbols_of((), [one]))
+            or fresh.catalog.wordings.get(one.question) != exchange.catalog.wordings.get(one.question)
         ],
         "schedules": [
             symbol

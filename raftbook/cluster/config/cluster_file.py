@@ -35,7 +35,7 @@ from raftbook.cluster.config.checks import (
     symbols_of,
 )
 from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig
-from raftbook.cluster.config.schedules import schedules_of
+from raftbook.cluster.config.schedules import end_time_in, schedules_of
 from raftbook.cluster.config.toml_tables import Document, Table, format_value, nearest, parse_document, variable_name
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.formats.json import command_from_fields, command_to_json
@@ -107,6 +107,9 @@ def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Pa
     values["schedules"] = schedules_of(
         document.rows("schedules"), symbols_of(values["instruments"], values["questions"])
     )
+    ending = symbols_of((), [one for one in values["questions"] if one.end_time])
+    if twice := [one.symbol for one in values["schedules"] if one.symbol in ending]:
+        raise ConfigError(f"{file}: {twice[0]} has a schedule, and its question an end_time; move that to the schedule")
     return Config(**values)
 
 
@@ -116,6 +119,8 @@ def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command,
         fields = {"key_id" if key == "id" else key: value for key, value in table.values.items()}
         if name == "instruments":
             fields.setdefault("quantity_decimals", 0)
+        elif name == "questions":
+            fields |= end_time_in(table)
         elif name == "deposits":
             fields.setdefault("reference", f"configuration-{number}")
         try:

@@ -36,8 +36,7 @@ def _schedule_of(table: Table, symbol: str) -> SetSchedule:
         if key not in KEYS:
             raise ConfigError(f"{table.where(key)}: there is no such key; {nearest(key, KEYS)}")
     fields = msgspec.to_builtins(dict(table.values))  # Dates and times become ISO 8601 text.
-    if isinstance(table.values.get("end_time"), date | str | int):
-        fields["end_time"] = _end_time(str(fields["end_time"]), table)
+    fields |= end_time_in(table)
     try:
         command = command_from_fields("set_schedule", {**fields, "symbol": symbol})
     except InvalidCommandError as error:
@@ -46,14 +45,17 @@ def _schedule_of(table: Table, symbol: str) -> SetSchedule:
     return command
 
 
-def _end_time(text: str, table: Table) -> int:
+def end_time_in(table: Table) -> Json:
+    """The table's `end_time` in nanoseconds, as a field. It is empty if the table has no time."""
+    if not isinstance(given := table.values.get("end_time"), date | str | int):
+        return {}
     try:
-        end_time = parse_time(text)
+        end_time = parse_time(str(msgspec.to_builtins(given)))
     except ValueError as error:
         raise ConfigError(f"{table.where('end_time')}: {error}") from error
     if mistake := mistaken_unit(end_time):
         raise ConfigError(f"{table.where('end_time')}: {mistake}")
-    return end_time
+    return {"end_time": end_time}
 
 
 def schedules_of(tables: Iterable[Table], instruments: Sequence[str]) -> tuple[SetSchedule, ...]:

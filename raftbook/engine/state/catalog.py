@@ -27,7 +27,7 @@ from raftbook.vocabulary.types import MAX_INTEGER
 if TYPE_CHECKING:
     from raftbook.engine.state.recorder import TapeWriter
     from raftbook.engine.state.registry import OrderRegistry
-    from raftbook.vocabulary.records import AssetRecord, Instrument
+    from raftbook.vocabulary.records import AssetRecord, Instrument, Wording
     from raftbook.vocabulary.snapshot_rows import ArchivedRow
 
 _MOST_UNPACKED: Final = 64
@@ -64,6 +64,7 @@ class Catalog:
         "quote_assets",
         "stored",
         "waiting",
+        "wordings",
     )
 
     def __init__(self, assets: dict[str, AssetRecord], registry: OrderRegistry, tape: TapeWriter) -> None:
@@ -76,6 +77,8 @@ class Catalog:
         self.live: dict[str, OrderBook] = {}
         self.waiting: list[tuple[int, int, str]] = []
         self.questions: dict[str, list[str]] = {}
+        self.wordings: dict[str, Wording] = {}
+        """By question. A yes/no question is entered here before its contract is added."""
         self.ended_markets: dict[tuple[str, str], list[tuple[int, str]]] = {}
         self.fee_accounts: dict[str, None] = {}
         self.base_assets: dict[str, None] = {}
@@ -131,6 +134,13 @@ class Catalog:
             self.ended_visits += 1
         return stored.instrument if isinstance(stored, OrderBook) else decode_archived(stored).instrument
 
+    def question_of(self, instrument: Instrument) -> str | None:
+        """The question of an answer, or of the one contract of a yes/no question."""
+        return instrument.symbol if self.is_yes_no(instrument.symbol) else instrument.question
+
+    def is_yes_no(self, question: str) -> bool:
+        return question in self.wordings and self.wordings[question].is_yes_no
+
     def sequence(self, symbol: str) -> int:
         """The sequence of the book's last event, or 0 for an unknown symbol. Call this between two entries. O(1)."""
         stored = self.stored.get(symbol)
@@ -178,8 +188,9 @@ class Catalog:
 
     def _index(self, instrument: Instrument) -> None:
         """Enter the instrument's question, assets and fee account into the indexes. Once set, these never change."""
-        if instrument.question is not None:
-            answers = self.questions.setdefault(instrument.question, [])
+        question = self.question_of(instrument)
+        if question is not None:
+            answers = self.questions.setdefault(question, [])
             if instrument.symbol not in answers:
                 answers.append(instrument.symbol)
         if instrument.fee_account is not None:

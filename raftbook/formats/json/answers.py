@@ -190,12 +190,15 @@ else:
             "collateral": (DecimalText, True),
             "position_count": (Index, True),
             "settlement_price": (SignedDecimalText, True),
+            "answer_text": (str, True),
+            "edited_at": (Time, True),
         },
         """An instrument with its limits. `price_band` and `market_protection` are in percent.
 
         A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
         `position_count` counts the accounts that have traded it and were not paid yet.
-        Feeds have no field after `status`.
+        An answer in free text has its `answer_text`. `edited_at` is the time of the last edit of its question.
+        Feeds have no field after `status`, and keep the first `title`.
         """,
     )
     ApiKey = struct_of("ApiKey", _fields(KeyRecord), "An API key without its secret, which nodes do not have.")

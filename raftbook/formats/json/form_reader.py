@@ -12,7 +12,7 @@ from mypy_extensions import i64
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
 from raftbook.formats.json.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
-from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, encode_command
+from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, encode_command
 from raftbook.vocabulary.commands import (
     COMMANDS,
     NO_QUANTITY,
@@ -231,7 +231,7 @@ def _complete(command: type[Command], values: list[Any]) -> None:
     elif command is AddNode:
         values[3] = values[3] or False
     elif command is AddQuestion:
-        _check_answers(AddQuestion._make(values))
+        _check_length(AddQuestion._make(values), "answers")
     elif command is SettleQuestion:
         _check_length(SettleQuestion._make(values), "winners")
     elif command is CorrectQuestion:
@@ -242,16 +242,11 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         values.insert(command._fields.index(name), None)
 
 
-def _check_answers(command: AddQuestion) -> None:
-    if not command.answers:
-        raise invalid("answers", "none is given", expected_of("answers") or "")
-    _check_length(command, "answers")
-
-
 def _check_length(command: AddQuestion | SettleQuestion | CorrectQuestion, field: str) -> None:
-    excess = len(encode_command(command._replace(not_after=MAX_INTEGER))) - MAX_COMMAND_BYTES
+    most_bytes = MAX_QUESTION_BYTES if field == "answers" else MAX_COMMAND_BYTES
+    excess = len(encode_command(command._replace(not_after=MAX_INTEGER))) - most_bytes
     if excess > 0:
-        advice = "use shorter names" if field == "answers" else "check the names, or shorten the explanation"
+        advice = "use shorter names or rules" if field == "answers" else "check the names, or shorten the explanation"
         raise InvalidCommandError(f"{field}: the question is {excess} characters too long; {advice}", field)
 
 

@@ -88,6 +88,11 @@ def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Js
         json["position_count"] = len(contract.holders)
         if contract.settlement_price is not None:
             json["settlement_price"] = price_text(contract.settlement_price, instrument)
+        wording = exchange.catalog.wordings.get(exchange.catalog.question_of(instrument) or "")
+        if wording is not None and wording.answer_texts is not None:
+            json["answer_text"] = wording.answer_texts[exchange.catalog.questions[wording.question].index(symbol)]
+        if wording is not None and wording.edited_at is not None:
+            json |= {"title": wording.title, "edited_at": wording.edited_at}
     return partial(_listing, instrument, book.status, exchange.schedule(symbol), json)
 
 

@@ -29,6 +29,7 @@ from raftbook.vocabulary.events import (
     NodeEvent,
     OrderEvent,
     PositionEvent,
+    QuestionEvent,
     Rejection,
     ScheduleEvent,
     SessionEvent,
@@ -57,6 +58,7 @@ _PUBLIC: Final = (
     LevelEvent,
     NodeEvent,
     AssetEvent,
+    QuestionEvent,
 )
 _OfOneAccount = (
     MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent | FillCorrection | MovementEvent

@@ -18,6 +18,7 @@ from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import (
     BROKEN_TRADES_LEVEL,
     DEBTS_LEVEL,
+    SECOND_NS,
     Number,
     OrderType,
     Side,
@@ -65,12 +66,28 @@ class AdjustmentFlow:
         if exchange.feature_level < DEBTS_LEVEL:
             return draw.choices(list(kinds), list(kinds.values()))[0]()
         kinds[lambda: self._payment(exchange)] = 2
+        kinds[lambda: self._worded(exchange, number)] = 3
         command: Any = draw.choices(list(kinds), list(kinds.values()))[0]()
         if "winners" in command._fields and draw.random() < 0.3:
             command = command._replace(winner=None, void=None, winners=tuple(draw.sample(ANSWERS, 2)))
         if "allow_debt" in command._fields and draw.random() < 0.5:
             command = command._replace(allow_debt=True)
         return cast("Command", command)
+
+    def _worded(self, exchange: Exchange, number: int) -> Command:
+        """A command about a question with rules and a deadline. Every second one is yes/no."""
+        draw, name, texts = self._draw, f"POLL{number}", None if number % 2 else ("New York", "東京")
+        if name not in exchange.catalog.questions:
+            end_time = exchange.writer.time + draw.randint(1, 60) * SECOND_NS
+            return commands.AddQuestion(name, "Where?", texts, MONEY, rules="We vote.\n" * 200, end_time=end_time)
+        winner = draw.choice(texts or ("yes", "no"))
+        kinds: list[Command] = [
+            self._order(exchange.catalog.questions[name][0]),
+            commands.EditQuestion(name, next(self._names)),
+            commands.SettleQuestion(name, winner),
+            commands.CorrectQuestion(name, _WHY, winner),
+        ]
+        return draw.choices(kinds, (3, 3, 1, 1))[0]
 
     def _payment(self, exchange: Exchange) -> commands.CorrectPayment:
         """Takes a little more than the account has free. A debtor gets its money back."""

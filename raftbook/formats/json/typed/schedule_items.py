@@ -12,6 +12,8 @@ from typing import Any, Final, NamedTuple
 
 from raftbook.vocabulary.fields import (
     ANSWER,
+    ANSWER_TEXT,
+    ANSWER_TEXTS,
     ANSWERS,
     DAYS,
     DURATION,
@@ -101,8 +103,8 @@ def _read_offset(value: object) -> Offset:
 
 
 def _read_answer(value: object) -> str:
-    if not isinstance(value, str) or not ANSWER.allows(value):
-        raise ValueError(f"an answer must be {expected(ANSWER)}, not {_shown(value)}")
+    if not isinstance(value, str) or not ANSWER_TEXT.allows(value):
+        raise ValueError(f"an answer must be {expected(ANSWER_TEXT)}, not {_shown(value)}")
     return value
 
 
@@ -152,6 +154,7 @@ FORMATS: Final[Mapping[Items, ItemFormat]] = {
         lambda offset: dict(zip(Offset._fields, offset, strict=True)),
         _object([*Offset._fields], from_s=_integers(_FROM_S), offset_s=_integers(_OFFSET_S)),
     ),
+    ANSWER_TEXTS: ItemFormat(_read_answer, str, {"type": "string", "pattern": pattern_of(ANSWER_TEXT.pattern.pattern)}),
     ANSWERS: ItemFormat(_read_answer, str, {"type": "string", "pattern": pattern_of(ANSWER.pattern.pattern)}),
 }
 _BY_NAME: Final = {
@@ -159,16 +162,18 @@ _BY_NAME: Final = {
     "holidays": HOLIDAYS,
     "phases": PHASES,
     "offsets": OFFSETS,
-    "answers": ANSWERS,
-    "winners": ANSWERS,
+    "answers": ANSWER_TEXTS,
+    "winners": ANSWER_TEXTS,
 }
 ITEM_FIELDS: Final = tuple(_BY_NAME)
 
 
 def read_items(kind: Items, values: list[object]) -> tuple[object, ...] | None:
-    """None for an empty array. An empty array of days is refused, since None means all days. Raises ValueError."""
+    """None for an empty array. That is refused for days and answers, where None has a meaning. Raises ValueError."""
     if len(values) > kind.most or (kind is DAYS and not values):
         raise ValueError(f"{len(values)} are given")
+    if kind is ANSWER_TEXTS and not values:
+        raise ValueError("none is given")
     items = []
     for number, value in enumerate(values, 1):
         try:
@@ -183,4 +188,8 @@ def write_items(field: str, items: Iterable[Any]) -> list[object]:
 
 
 def schema_of_items(kind: Items) -> dict[str, object]:
-    return {"items": FORMATS[kind].schema, "minItems": int(kind in (DAYS, ANSWERS)), "maxItems": kind.most}
+    return {
+        "items": FORMATS[kind].schema,
+        "minItems": int(kind in (DAYS, ANSWERS, ANSWER_TEXTS)),
+        "maxItems": kind.most,
+    }

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 from fractions import Fraction
-from itertools import product
+from itertools import count, product
 from math import floor
+from string import ascii_letters, digits
 from typing import Any, NamedTuple
 
 from raftbook.trials.simulation.oracle.naive_broken_trades import OF_OTHER_TRADES, break_trade, other_trades
@@ -24,10 +25,11 @@ from raftbook.vocabulary.commands import (
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
+    EditQuestion,
     PayDividend,
     SettleQuestion,
 )
-from raftbook.vocabulary.events import AdjustmentEvent, FillCorrection, MovementEvent, SettlementEvent
+from raftbook.vocabulary.events import AdjustmentEvent, FillCorrection, MovementEvent, QuestionEvent, SettlementEvent
 from raftbook.vocabulary.records import AdjustmentRecord, Instrument
 from raftbook.vocabulary.types import AdjustmentType, Cause, EventKind, Number, Reason, Side, TradingStatus
 
@@ -47,6 +49,7 @@ class NaiveAdjustments:
     def __init__(self, exchange: FundedRecords) -> None:
         self._exchange, self._money = exchange, exchange.money
         self.records: list[AdjustmentRecord] = []
+        self.questions: dict[str, AddQuestion] = {}
         self.ruled_out: list[str] = []
         self._previous_trades: dict[int, tuple[int, int] | None] = {}
 
@@ -65,32 +68,88 @@ class NaiveAdjustments:
         exchange.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, price)
 
     def answers(self, question: str) -> dict[str, NaiveContract]:
+        if self._is_yes_no(question):
+            return {question: self._money.contracts[question]}
         return {symbol: one for symbol, one in self._money.contracts.items() if one.instrument.question == question}
+
+    def _is_yes_no(self, question: str) -> bool:
+        return question in self.questions and self.questions[question].answers is None
+
+    def _names(self, command: AddQuestion) -> dict[str, str]:
+        """By the text of each answer."""
+        texts, room = command.answers or (), max(0, 23 - len(command.question))
+        names: dict[str, str] = {}
+        for place, text in enumerate(texts, 1):
+            odd, taken = set(text) - set(ascii_letters + digits + "._-"), {"", *texts, *names.values()}
+            if self._exchange.feature_level < 7 or (not odd and len(text) <= room):
+                names[text] = text
+            elif odd <= {" "} and (short := "_".join(text[:room].upper().split(" "))) not in taken:
+                names[text] = short
+            else:
+                names[text] = next(f"A{number}" for number in count(place) if f"A{number}" not in taken)
+        return names
+
+    def edit_question(self, command: EditQuestion) -> None:
+        refuse_unless(command.question in self.questions, Reason.UNKNOWN_QUESTION)
+        refuse_unless(
+            None in [one.settled_at for one in self.answers(command.question).values()], Reason.ALREADY_SETTLED
+        )
+        old = self.questions[command.question]
+        refuse_unless(
+            command.title not in (None, old.title) or command.rules not in (None, old.rules), Reason.INVALID_QUESTION
+        )
+        new = self.questions[old.question] = old._replace(
+            title=command.title or old.title, rules=command.rules or old.rules
+        )
+        self._exchange.tell(QuestionEvent, EventKind.QUESTION_EDITED, new.question, new.title, new.rules)
+
+    def _by_names(self, command: Any) -> Any:
+        """The same result, with the names of the winners in place of their texts."""
+        refuse_unless(command.question in self.questions, Reason.UNKNOWN_QUESTION)
+        names = self._names(self.questions[command.question]) or {
+            text: text.upper() for text in (command.winner, *(command.winners or ())) if text and text.isascii()
+        }
+        winners = command.winners and tuple(names.get(text, text) for text in command.winners)
+        return command._replace(winner=names.get(command.winner, command.winner), winners=winners)
 
     def instruments_of(self, command: AddQuestion) -> list[Instrument]:
         refuse_unless(not self.answers(command.question), Reason.INSTRUMENT_EXISTS)
-        refuse_unless(2 <= len(command.answers) == len(set(command.answers)), Reason.INVALID_QUESTION)
+        texts, end = command.answers, command.end_time
+        refuse_unless(texts is None or 2 <= len(texts) == len(set(texts)), Reason.INVALID_QUESTION)
+        refuse_unless(end is None or end > self._exchange.time or self._exchange.is_first_run, Reason.INVALID_SCHEDULE)
         shared = ("title", "quote_asset", "maker_fee", "taker_fee", "fee_account", "self_trades", "max_position")
         terms: dict[str, Any] = {name: getattr(command, name) for name in shared}
         terms |= {"floor_price": Number(0, 0), "cap_price": Number(1, 0)}
         instruments = []
-        for symbol in (f"{command.question}-{answer}" for answer in command.answers):
+        for symbol in [f"{command.question}-{name}" for name in self._names(command).values()] or [command.question]:
             refuse_unless(len(symbol) <= 24, Reason.INVALID_QUESTION)
             refuse_unless(symbol not in self._exchange.books, Reason.INSTRUMENT_EXISTS)
             added = AddInstrument(symbol, 2, 0, Number(1, 2), Number(1, 0), **terms)
-            instruments.append(judge_instrument(added, self._money.assets)._replace(question=command.question))
+            instruments.append(
+                judge_instrument(added, self._money.assets)._replace(question=command.question if texts else None)
+            )
         return instruments
 
     def _named_answers(self, command: SettleQuestion | CorrectQuestion) -> dict[str, int | None]:
         """The result of each answer so far."""
         answers = self.answers(command.question)
-        refuse_unless(bool(answers), Reason.UNKNOWN_QUESTION)
+        if self._is_yes_no(command.question):
+            answers = {f"{command.question}-{name}": answers[command.question] for name in ("YES", "NO")}
         refuse_unless([command.winner, command.winners, command.void].count(None) == 2, Reason.INVALID_QUESTION)
         refuse_unless(len(answers.keys() & _winners(command)) == len(_winners(command)), Reason.INVALID_QUESTION)
         return {symbol: contract.settled_at for symbol, contract in answers.items()}
 
     def settle_question(self, command: SettleQuestion) -> None:
+        command = self._by_names(command)
         results = self._named_answers(command)
+        if self._is_yes_no(name := command.question):
+            before, yes = results[f"{name}-YES"], _shares([*results], command)[f"{name}-YES"]
+            refuse_unless(before in (None, yes), Reason.ALREADY_SETTLED)
+            if before is None:
+                self.settle_at(name, yes)
+            else:
+                self._exchange.tell_of(name, SettlementEvent, EventKind.INSTRUMENT_SETTLED, yes, duplicate=True)
+            return
         left = [symbol for symbol, price in results.items() if price is None]
         won = {symbol for symbol, price in results.items() if price}
         takers = set(_winners(command)) or results.keys() - self.ruled_out
@@ -284,10 +343,13 @@ class NaiveAdjustments:
         )
 
     def correct_question(self, command: CorrectQuestion) -> None:
+        command = self._by_names(command)
         answers = self._named_answers(command)
         takers = [symbol for symbol in answers if not command.void or symbol not in self.ruled_out]
         refuse_unless(len(takers) > 1, Reason.INVALID_QUESTION)
         prices = dict.fromkeys(answers, 0) | _shares(takers, command)
+        if self._is_yes_no(command.question):
+            prices = {command.question: prices[f"{command.question}-YES"]}
         names = tuple(one.removeprefix(f"{command.question}-") for one in answers if one in _winners(command))
         won = {"winner": names[0] if names else None, "winners": names if names[1:] else None}
         fields = {"explanation": command.explanation, "question": command.question, **won}

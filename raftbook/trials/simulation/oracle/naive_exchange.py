@@ -88,6 +88,7 @@ from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
     MOST_KEYS,
     NO_ORIGIN,
+    SYMBOL_PATTERN,
     AccountStatus,
     EventKind,
     Number,
@@ -259,6 +260,13 @@ class NaiveExchange(FundedRecords):
         fields_known = commands.field_counts(type(command), self.feature_level)[-1]
         if any(field is not None for field in command[fields_known:]):
             return commands.Malformed("wrong number of fields for this command type")
+        if self.feature_level < 7:
+            if isinstance(command, commands.AddQuestion) and not all(
+                map(SYMBOL_PATTERN.fullmatch, command.answers or [""])
+            ):
+                return commands.Malformed("answers must be an array of 1 to 64 names")
+            if (winner := getattr(command, "winner", None)) and not SYMBOL_PATTERN.fullmatch(winner):
+                return commands.Malformed("winner must be 1 to 24 of A-Z a-z 0-9 . _ -")
         if self.feature_level < 4 and isinstance(command, commands.SetStatus | commands.Uncross):
             if command.status is TradingStatus.ENDED:
                 return commands.Malformed("status is none of the numbers that version 1 knows")
@@ -345,6 +353,12 @@ class NaiveExchange(FundedRecords):
             case commands.AddQuestion():
                 for instrument in self.adjustments.instruments_of(command):
                     self.tell_instrument(EventKind.INSTRUMENT_ADDED, self._open(instrument))
+                    if command.end_time is not None:
+                        deadline = commands.SetSchedule(instrument.symbol, end_time=command.end_time)
+                        set_schedule(self, self.books[instrument.symbol], deadline)
+                self.adjustments.questions[command.question] = command
+            case commands.EditQuestion():
+                self.adjustments.edit_question(command)
             case commands.SettleQuestion():
                 self.adjustments.settle_question(command)
             case commands.CorrectTrade():

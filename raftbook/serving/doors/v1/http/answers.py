@@ -321,9 +321,13 @@ class Payout(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class QuestionAnswer(Struct, kw_only=True, forbid_unknown_fields=True):
-    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book."""
+    """An answer of a question, which is the contract `symbol`. `bid` and `ask` are the best prices in its book.
+
+    It has a `text` if that differs from its name, `answer`.
+    """
 
     answer: str
+    text: str | UnsetType = UNSET
     symbol: Symbol
     status: StatusWord
     bid: DecimalText | UnsetType = UNSET
@@ -333,9 +337,11 @@ class QuestionAnswer(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Question(Struct, kw_only=True, forbid_unknown_fields=True):
-    """A question with several answers. It is `open` until it has a result, and has a `winner` if it is `settled`.
+    """A question. It is `open` until it has a result, and has a `winner` if it is `settled`.
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
+    With `yes_no`, its only answer is YES, and its winner is YES or NO. `end_time` is when all trading in it ends.
+    `edited_at` is the time of the last edit. `rules` come only if the request names the `question`.
     """
 
     question: str
@@ -344,6 +350,10 @@ class Question(Struct, kw_only=True, forbid_unknown_fields=True):
     status: Literal["open", "settled", "void"]
     winner: str | UnsetType = UNSET
     winners: list[str] | UnsetType = UNSET
+    yes_no: bool | UnsetType = UNSET
+    rules: str | UnsetType = UNSET
+    end_time: Time | UnsetType = UNSET
+    edited_at: Time | UnsetType = UNSET
     answers: list[QuestionAnswer]
 
 

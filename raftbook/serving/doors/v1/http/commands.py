@@ -222,9 +222,19 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "add_question",
         "Market",
-        "Adds a question: a contract from 0 to 1 for each of its answers, all or none. Its symbol is QUESTION-ANSWER.",
+        """Adds a question: a contract from 0 to 1 for each of its answers, all or none. Its symbol is QUESTION-ANSWER.
+
+        From feature level 7 on, an answer is free text, and gets a name for its symbol. Without `answers`, it is a
+        yes/no question: one contract with the symbol QUESTION.""",
         ("POST", "/v1/questions"),
         example={"question": "RACE", "title": "Who wins?", "answers": ["ANN", "BEN", "CAT"], "quote_asset": "USD"},
+    ),
+    *_endpoints(
+        "edit_question",
+        "Market",
+        "Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited.",
+        ("POST", "/v1/questions/{question}/edit"),
+        example={"title": "Who wins the race?"},
     ),
     *_endpoints(
         "settle_question",
@@ -232,7 +242,8 @@ COMMAND_ENDPOINTS: Final = (
         """Ends the trading in all answers of a question, and settles them in one step.
 
         The `winner` gets 1, and the others 0. Several `winners` share 1 equally, and with `void` all answers that are
-        left. If ticks are left over, the answers that were added first get one each.""",
+        left. If ticks are left over, the answers that were added first get one each.
+        Name a winner by its text or its name. In a yes/no question, it is `yes` or `no`, and `void` pays 0.50.""",
         ("POST", "/v1/questions/{question}/settle"),
         example={"winner": "BEN"},
     ),

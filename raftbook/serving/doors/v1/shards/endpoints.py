@@ -72,6 +72,7 @@ _ORIGIN: Final = re.compile(r"([a-z0-9-]{1,24}):([A-Za-z0-9._:\-]{1,64})", re.AS
 _CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
 _OF_ONE_VENUE: Final = (
     "add_question",
+    "edit_question",
     "settle_question",
     "correct_trade",
     "correct_question",

@@ -13,9 +13,10 @@ from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.queries import State
 from raftbook.queries.adjustments import (
     Outcome,
+    QuestionFacts,
     adjustments_of,
     dry_run,
-    is_void_question,
+    facts_of_question,
     orders_of_debtors,
     size_of_dry_run,
     warning_of_dividends,
@@ -81,7 +82,7 @@ _FIELDS: Final = (
     SYMBOL,
     ASSET,
     *(flag_parameter(name, "As in the command.") for name in _FLAGS),
-    Parameter("winners", {"type": "string"}, "As in the command, with commas between them."),
+    Parameter("winners", {"type": "string"}, "As in the command, with commas between them, or a line feed after each."),
     *(
         Parameter(name, {"type": "string"}, "As in the command.")
         for name in ("price", "winner", "amount", "paid_asset", "from_account", "to_account", "reference")
@@ -138,7 +139,8 @@ class AdjustmentHandlers(Handlers):
             if fields.pop(flag, None) in TRUE:
                 fields[flag] = True
         if "winners" in fields:
-            fields["winners"] = fields["winners"].split(",")
+            text = fields["winners"]
+            fields["winners"] = text[:-1].split("\n") if text.endswith("\n") else text.split(",")
         if "explanation" in COMMANDS[op]._fields:
             fields["explanation"] = "dry run"
         given = command_from_fields(op, fields, decimals=self._desk.decimals(caller))
@@ -194,13 +196,18 @@ class AdjustmentHandlers(Handlers):
 
     @read_endpoint("/v1/questions", list[answers.Question], query=(_QUESTION, ENDED), tag="Market")
     async def list_questions(self, request: Request, query: Query) -> HttpAnswer:
-        """The questions, oldest first, with the prices and the results of their answers."""
+        """The questions, oldest first, with the prices and the results of their answers.
+
+        With `question`, the one row also has the rules.
+        """
         reads, filters = self._reads, filters_of(query, "question")
         await settle_read(self._desk, query)
         async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
             chosen = chosen_questions(reads.state, *filters)
             read = reader_of(chosen, lambda question: _answers(reads.state, question))
-        rows = Parts.of(chosen.names, lambda question: _question(reads.state, question, *read(question)))
+        rows = Parts.of(
+            chosen.names, lambda question: _question(reads.state, *read(question), has_rules="question" in query)
+        )
         return HttpAnswer(rows._replace(at_once=_QUESTIONS_AT_ONCE), reads.state.index)
 
 
@@ -240,25 +247,34 @@ def _trade_document(command: CorrectTrade) -> Json:
     return {"symbol": command.symbol, "price": price, "quantity": quantity, "buyer": buyer, "seller": seller}
 
 
-def _answers(state: State, question: str) -> tuple[list[tuple[str, Ticker, int | None]], bool]:
-    """The symbol, the ticker and the result of each, and whether the question is void."""
+def _answers(state: State, question: str) -> tuple[list[tuple[str, Ticker, int | None]], QuestionFacts]:
+    """The symbol, the ticker and the result of each, and the facts of the question."""
     found = [(symbol, ticker_of(state, symbol), result_of(state, symbol)) for symbol in answer_symbols(state, question)]
-    return found, is_void_question(state, question)
+    return found, facts_of_question(state, question)
 
 
-def _question(state: State, question: str, found: list[tuple[str, Ticker, int | None]], is_void: bool) -> Json:
+def _question(
+    state: State, found: list[tuple[str, Ticker, int | None]], facts: QuestionFacts, *, has_rules: bool
+) -> Json:
     first = instruments_of(state)[found[0][0]]
-    results = {symbol[len(question) + 1 :]: result for symbol, _, result in found}
-    document: Json = {"question": question, "title": first.title, "quote_asset": first.quote_asset}
-    winners = [answer for answer, price in results.items() if price]
+    wording, names, winners, is_void, end_time = facts
+    document: Json = {"question": wording.question, "title": wording.title, "quote_asset": first.quote_asset}
     if is_void or not winners:
         document["status"] = "void" if is_void else "open"
     else:
         document |= {"status": "settled", "winner": winners[0], **({"winners": winners} if winners[1:] else {})}
+    optional = {
+        "yes_no": wording.is_yes_no,
+        "rules": has_rules and wording.rules,
+        "end_time": end_time,
+        "edited_at": wording.edited_at,
+    }
+    document |= {name: value for name, value in optional.items() if value}
     rows = []
-    for (symbol, ticker, result), answer in zip(found, results, strict=True):
+    for (symbol, ticker, result), answer, text in zip(found, names, wording.answer_texts or names, strict=True):
         bid, ask = (None if level is None else level[0] for level in (ticker.best_bid, ticker.best_ask))
         prices = {"bid": bid, "ask": ask, "last_price": ticker.last_price, "settlement_price": result}
         texts = {name: price_text(price, first) for name, price in prices.items() if price is not None}
-        rows.append({"answer": answer, "symbol": symbol, "status": ticker.status.label, **texts})
+        named = {"answer": answer} if text == answer else {"answer": answer, "text": text}
+        rows.append({**named, "symbol": symbol, "status": ticker.status.label, **texts})
     return {**document, "answers": rows}

@@ -114,6 +114,7 @@ NEEDED = {
     "POST /v1/instruments/{symbol}/correction": Role.ADMIN,
     "POST /v1/questions": Role.ADMIN,
     "POST /v1/questions/{question}/correction": Role.ADMIN,
+    "POST /v1/questions/{question}/edit": Role.ADMIN,
     "POST /v1/questions/{question}/settle": Role.ADMIN,
     "POST /v1/trades/{trade_id}/correction": Role.ADMIN,
     "GET /v1/keys": Role.ADMIN,
