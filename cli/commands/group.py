@@ -62,6 +62,13 @@ def ranking(
     asset: str | None = options.text(
         "--in", "ASSET", "The asset of all figures, such as USD. The default is the quote asset of all markets."
     ),
+    settled: bool | None = typer.Option(
+        None, "--settled/--at-market", help="Count contracts without a result at their cost, or at their market price."
+    ),
+    without: list[str] | None = options.text("--without", "ACCOUNT", "Leave out this account, such as a maker."),
+    since: int | None = options.text(
+        "--since", "TIME", "Leave out accounts that got money before this date or time.", parser=options.bound
+    ),
     roster: str | None = options.text(
         "--roster", "FILE", "Adds the names of this roster, on this machine. Pseudonyms need the key of the import."
     ),
@@ -73,7 +80,7 @@ def ranking(
 ) -> None:
     """Shows the value and the profit of each account, the best first.
 
-    It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`.
+    It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`. That table also has the defaults.
     """
     from raftbook.serving.group.roster import read_roster
 
@@ -84,7 +91,7 @@ def ranking(
     data = None if roster is None else _content(roster)
 
     async def run(client: RaftbookClient) -> tuple[Ranking, dict[str, Person]]:
-        found = await client.ranking(asset, **read._asdict())
+        found = await client.ranking(asset, settled=settled, without=without or None, since=since, **read._asdict())
         if data is None:
             return found, {}
         assets = {one["asset"]: one["decimals"] for one in await client.assets()}
@@ -110,7 +117,7 @@ def ranking(
     rows = (
         {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
     )
-    title = f"Ranking by {found['ranked_by']}, in {found['asset']}"
+    title = f"Ranking by {found['ranked_by']}, in {found['asset']}" + ", settled results only" * ("settled" in found)
     print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(columns, rows))
     for warning in found["warnings"]:
         tell(warning)

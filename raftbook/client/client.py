@@ -489,7 +489,7 @@ class RaftbookClient:
         names = texts(question=question, title=title, quote_asset=quote_asset)
         fees = _named(maker_fee=maker_fee, taker_fee=taker_fee, fee_account=fee_account)
         terms = _named(self_trades=self_trades, max_position=max_position, rules=rules, end_time=end_time)
-        return await self.submit({"op": "add_question", **names, **given(answers=answers), **fees, **terms})
+        return await self.submit({"op": "add_question", **names, **_named(answers=answers), **fees, **terms})
 
     async def edit_question(self, question: str, *, title: str | None = None, rules: str | None = None) -> Report:
         """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
@@ -1048,12 +1048,26 @@ class RaftbookClient:
         answer = await self._read("/v1/balances", read, account=account, asset=asset)
         return documents_of(answer)
 
-    async def ranking(self, asset: str | None = None, **read: Unpack[ReadOptions]) -> Ranking:
+    async def ranking(
+        self,
+        asset: str | None = None,
+        *,
+        settled: bool | None = None,
+        without: Sequence[str] | None = None,
+        since: TimeLike | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Ranking:
         """Returns the value and the profit of each account in `asset`, by default the quote asset of all markets.
 
-        It requires an admin key, unless the nodes have `[ranking]` enabled.
+        With `settled`, contracts without a result count at cost. It leaves out the accounts in `without`, and those
+        that got money before `since`. The defaults are in `[ranking]`. Unless that is enabled, it needs an admin key.
         """
-        return cast("Ranking", document_of(await self._read("/v1/ranking", read, asset=asset)))
+        chosen = {
+            "settled": None if settled is None else str(settled).lower(),
+            "without": without if without is None or isinstance(without, str) else ",".join(without),
+            "since": None if since is None else since.isoformat() if isinstance(since, date) else str(since),
+        }
+        return cast("Ranking", document_of(await self._read("/v1/ranking", read, asset=asset, **chosen)))
 
     async def keys(self, **read: Unpack[ReadOptions]) -> Table[ApiKey]:
         """Returns all API keys by time of creation, revoked ones too. Requires an admin key."""

@@ -1080,6 +1080,7 @@ class Ranking(TypedDict):
     """The accounts by their profit in `asset`, or by their value if a profit is unknown.
 
     `prices_from` has the market whose trades give each other asset its price. `warnings` say what is unknown.
+    With `settled`, contracts without a result count at what they have cost.
     """
 
     asset: str
@@ -1087,6 +1088,7 @@ class Ranking(TypedDict):
     accounts: list[Standing]
     prices_from: dict[str, str]
     warnings: list[str]
+    settled: NotRequired[bool]
 
 
 class Event(TypedDict, total=False):

@@ -33,14 +33,23 @@ class Held(NamedTuple):
     positions: dict[str, int]
 
 
-def held_by(state: State, account: str, contracts: Iterable[str]) -> Held:
-    """Returns the balances of an account, and its open positions in these contracts."""
+def held_by(state: State, account: str, contracts: Iterable[str], *, at_cost: bool = False) -> Held:
+    """Returns the balances of an account, and its open positions in these contracts.
+
+    With `at_cost`, it is as if the account had never traded the contracts that are not settled.
+    """
     positions, books = {}, state.exchange.live_books
+    balances = {one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}
     for symbol in contracts:
         contract = books[symbol].listing.contract if symbol in books else None
-        if contract is not None and (position := contract.positions.get(account)) and position.quantity:
+        if contract is None or (position := contract.positions.get(account)) is None:
+            continue
+        if at_cost and contract.settlement_price is None:
+            asset, decimals = state.exchange.assets[str(books[symbol].instrument.quote_asset)]
+            balances[asset] = balances.get(asset, 0) + fine_units(position.paid, decimals)
+        elif position.quantity:
             positions[symbol] = position.quantity
-    return Held({one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}, positions)
+    return Held(balances, positions)
 
 
 def median_price(state: State, symbol: str) -> int | None:

@@ -9,6 +9,7 @@ from raftbook.client import RaftbookClient
 from raftbook.security.signing import format_key
 from raftbook.serving.group.keys import keys_of
 from raftbook.serving.group.pseudonyms import pseudonym_of
+from raftbook.serving.group.roster import read_roster
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_venue import deposit, enter, open_with_key, press
@@ -44,7 +45,13 @@ async def test_from_a_roster_to_the_ranking(tmp_path, browser):
 
         account, key = (field.partition("=")[2] for field in links[0].partition("#")[2].split("&"))
         async with RaftbookClient(url, api_key=operator) as client:
-            found = keys_of([account], KEYS["operator"], await client.keys())[account]
+            listed = await client.keys()
+        found = keys_of([account], KEYS["operator"], listed)[account]
+        people = read_roster(ROSTER, {"USD": 2}, [], secret=KEYS["operator"].secret).people
+        assert [one["name"] for one in listed[-2:]] == sorted(one.key_name for one in people)
+        await expect(report).to_contain_text("stores no name")
+        stored = b"".join(file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
+        assert [word.encode() in stored for word in (account, "Müller", "muller")] == [True, False, False]
         assert format_key(found.key) == key, "the command line prints the same card"
 
         phone = await context.new_page()
@@ -82,19 +89,21 @@ async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_work
             await press(page, "Import")
             await expect(page.locator(".roster-report")).to_contain_text(words)
 
+        ann, ben = (pseudonym_of(KEYS["operator"].secret, name) for name in ("ann", "ben"))
+
         async def let_another_import_come_first(route):
-            enter(url, deposit("ann", "5", "roster-USD"))
+            enter(url, deposit(ann, "5", "roster-USD"))
             await route.continue_()
 
         await page.route("**/v1/commands?*", let_another_import_come_first, times=1)
         await import_rows("Ann,ann,5\nBen,ben,7", "Imported: 2 keys and 1 deposit.")
-        await expect(page.locator("tr[data-key=ann]")).to_contain_text("(before)")
-        await expect(page.locator("tr[data-key=ben]")).not_to_contain_text("(before)")
+        await expect(page.locator(f"tr[data-key={ann}]")).to_contain_text("(before)")
+        await expect(page.locator(f"tr[data-key={ben}]")).not_to_contain_text("(before)")
 
-        await import_rows("Annabel,ann,5", "an earlier roster gave the account ann to somebody")
+        await import_rows("Annabel,ann,5", f"an earlier roster gave the account {ann} to somebody")
 
         # Two such amounts together do not fit 64 bits. The exchange remembers the refusal.
-        rich = "Cem,cem,5000000000000\nDan,dan,"
+        rich = "Cem,trader-0000000001,5000000000000\nDan,trader-0000000002,"
         for amount in ("5000000000000", "9"):
             await import_rows(rich + amount, "Give this person 0 in a column USD")
         await import_rows(rich + "0", "Imported: 0 keys and 0 deposits.")
@@ -104,8 +113,11 @@ async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_work
         await import_rows("nick,Eve", "Imported: 1 key", "name,Pupil")
         await expect(page.locator(".cards h3")).to_have_text(["Eve"])
         await page.fill("[name=columns]", "")
-        await import_rows("nick,Eve", "an earlier import made the account eve-", "name,Pupil")
+        await import_rows("nick,Eve", "an earlier import made the account trader-", "name,Pupil")
 
-        hidden = pseudonym_of(KEYS["operator"].secret, "fay")
-        await import_rows(f"Fay,{hidden},5", "Imported: 1 key")
-        await import_rows("Fay,fay,5", "an earlier import gave a pseudonym")
+        enter(url, deposit("fay", "5", "roster-USD"))  # An earlier import by name.
+        await import_rows("Fay,fay,5\nAnn,ann,5", "others of this roster have pseudonyms")
+        await import_rows("Fay,fay,5\nGus,gus,5", "the new ones get no pseudonyms")
+        await press(page, "Import")
+        await expect(page.locator(".roster-report")).to_contain_text("Imported: 2 keys and 1 deposit.")
+        await expect(page.locator(".roster-report")).to_contain_text("stores for ever")

@@ -364,7 +364,7 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     await open_with_key(page, f"{venue}/admin", "operator")
     await press(page, "Add question")
     await page.select_option("[name=quote_asset]", "USD")
-    await send(page, "Add", question="RACE", title="Who wins?", answers="ANN, BEN CAT", max_position="50")
+    await send(page, "Add", question="RACE", title="Who wins?", answers="ANN, BEN, CAT", max_position="50")
     enter(venue, deposit("fan", "10", "r"), deposit("foe", "10", "r"))
     for symbol in ("RACE-ANN", "RACE-BEN"):
         enter(venue, order("fan", "buy", "10", symbol, "0.40"), order("foe", "sell", "8", symbol, "0.40"))
@@ -478,3 +478,34 @@ async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list
     await page.click("#instrument")
     await expect(page.locator(".market-row[data-symbol=OLD0]")).to_contain_text("ended", ignore_case=True)
     assert [url for url in asked if re.search(r"all=true|/v1/(tickers|questions|accounts/\w+)$", url)] == []
+
+
+async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str, page: Page):
+    await open_with_key(page, f"{venue}/admin", "operator")
+    typed = {"CITY": "New York, over 1,000 km, 東京", "TOWN": f"Paris, Texas\n{TITLE}\n", "SNOW": "Yes, No"}
+    for name, answers in typed.items():
+        await press(page, "Add question")
+        await page.select_option("[name=quote_asset]", "USD")
+        await send(
+            page,
+            "Add",
+            question=name,
+            title="Wher?",
+            answers=answers,
+            rules=f"{TITLE}\nA vote.",
+            deadline="2100-01-01T12:00",
+        )
+    await expect(page.locator("tr[data-key=TOWN-A2]")).to_contain_text(TITLE)
+    await press(page.locator("tr[data-key=SNOW]"), "Edit")
+    await send(page, "Save", title="Snow?")
+    await page.goto(f"{venue}/admin#settle/SNOW")
+    await press(page, "Choose the winner")
+    await page.get_by_label("No", exact=True).check()
+    await press(page, "Preview")
+    await send(page, "Settle")
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        city, town, snow = map(client.question, typed)
+    assert [one["text"] for one in city["answers"]] == ["New York", "over 1,000 km", "東京"]
+    assert [one["text"] for one in town["answers"]] == ["Paris, Texas", TITLE]
+    assert (snow["yes_no"], snow["title"], snow["winner"], snow["rules"]) == (True, "Snow?", "NO", f"{TITLE}\nA vote.")
+    assert snow["end_time"] == await page.evaluate("new Date(2100, 0, 1, 12).getTime()") * 10**6

@@ -11,6 +11,7 @@ from __future__ import annotations
 import ipaddress
 import re
 import time
+from datetime import date
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
@@ -33,7 +34,7 @@ from raftbook.vocabulary.commands import (
     SetAccountLimits,
     SetSchedule,
 )
-from raftbook.vocabulary.types import DEFAULT_ALLOWANCE, DEFAULT_MAX_OPEN_ORDERS
+from raftbook.vocabulary.types import DEFAULT_ALLOWANCE, DEFAULT_MAX_OPEN_ORDERS, IDENTIFIER_PATTERN
 
 ORIGIN_PATTERN: Final = (
     r"^(?!http://[^/]*:80\Z|https://[^/]*:443\Z)https?://([a-z0-9.-]+|\[[0-9a-f:.]+\])(:[0-9]{1,5})?\Z"
@@ -222,9 +223,19 @@ class RankingConfig(Struct, frozen=True, kw_only=True):
     """The [ranking](../group.md#the-ranking) shows the value and the profit of every account.
 
     With `enabled`, every key may read it. Otherwise only admin keys may. A cluster without keys shows it to all.
+    The other keys are the defaults of every page and command that shows the ranking.
     """
 
     enabled: bool = False
+    settled: bool = False
+    """Count a contract only when it is settled. Until then, it counts at what it has cost."""
+    without: Annotated[
+        tuple[Annotated[str, Meta(pattern=f"^{IDENTIFIER_PATTERN.pattern}$")], ...],
+        Meta(description="a list of accounts", examples=[["maker"]]),
+    ] = ()
+    """Leave out these accounts, such as makers."""
+    since: Annotated[date | None, Meta(description="a date", examples=["2027-02-01"])] = None
+    """Leave out accounts that had a deposit or a transfer before this day in UTC, such as earlier classes."""
 
 
 class BinanceConfig(Struct, frozen=True, kw_only=True):
@@ -352,7 +363,8 @@ class Config(Struct, frozen=True, kw_only=True):
     questions: tuple[AddQuestion, ...] = ()
     """The [questions](../prediction-market.md#several-answers) of a new cluster. Later, use `raftbook question add`.
 
-    Each answer is a contract with the symbol QUESTION-ANSWER.
+    Each answer is a contract with the symbol QUESTION-ANSWER. Without `answers`, it is a yes/no question.
+    `end_time` is written as in `[[schedules]]`.
     """
     schedules: tuple[SetSchedule, ...] = ()
     """The [schedules](../schedules.md) of a new cluster. To change one later, use `raftbook instrument schedule`.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hmac
 from pathlib import Path
 from typing import Final
+from zlib import crc32
 
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.replication.network.settings import ALLOW_WEAKER_NODES, REQUIRE_CLIENT_CERTIFICATES, REQUIRE_KEYS
@@ -27,6 +28,10 @@ def shared_settings(config: Config) -> dict[str, str]:
         DURABILITY: config.cluster.durability,
         "[ranking] enabled": config.ranking.enabled,
     }
+    if config.ranking.enabled:
+        values["[ranking] settled"] = config.ranking.settled
+        values["[ranking] since"] = config.ranking.since
+        values["[ranking] without"] = f"list {crc32(' '.join(sorted(config.ranking.without)).encode()):08x}"
     if config.fix.enabled:
         values["[fix] comp_id"] = config.fix.comp_id
         values["[fix] max_resent_age_s"] = float(config.fix.max_resent_age_s)

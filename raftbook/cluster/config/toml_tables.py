@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 import tomllib
 from collections.abc import Mapping, Sequence
+from datetime import date
 from enum import StrEnum
 from typing import Annotated, NamedTuple, TypeVar, get_args, get_origin
 
@@ -101,7 +102,7 @@ def format_value(value: object) -> str:
     if isinstance(value, str):
         # JSON's escapes are TOML's too, save that TOML wants DEL escaped as well.
         return msgspec.json.encode(str(value)).decode().replace("\x7f", "\\u007f")
-    return str(value).lower() if isinstance(value, bool) else repr(value)
+    return str(value).lower() if isinstance(value, bool | date) else repr(value)
 
 
 def _convert(table: Table, struct: type[StructT]) -> StructT:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from anyascii import anyascii
 
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
-from raftbook.serving.group.pseudonyms import secret_hash
+from raftbook.serving.group.pseudonyms import Secret, secret_hash
 from raftbook.vocabulary.types import DEFAULT_FEE_ACCOUNT
 
 _PREFIX: Final = "roster:"
@@ -50,7 +50,7 @@ class KnownKey(NamedTuple):
     is_revoked: bool
 
 
-def key_name(account: str, name: str, email: str, own_id: str, secret: bytes | None = None) -> str:
+def key_name(account: str, name: str, email: str, own_id: str, secret: Secret | None = None) -> str:
     """The name of a person's key. The order and the accents of their names do not count."""
     words = " ".join(sorted(re.findall(r"\w+", anyascii(name).lower())))
     # Programs that take an id for a number drop its leading zeros, or add decimals.

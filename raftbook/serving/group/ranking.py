@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.formats.json import decimal_text
 from raftbook.queries.worth import Held, Prices
@@ -29,6 +29,7 @@ class Ranking(Struct, kw_only=True, forbid_unknown_fields=True):
     """The accounts by their profit in `asset`, or by their value if a profit is unknown.
 
     `prices_from` has the market whose trades give each other asset its price. `warnings` say what is unknown.
+    With `settled`, contracts without a result count at what they have cost.
     """
 
     asset: str
@@ -36,13 +37,14 @@ class Ranking(Struct, kw_only=True, forbid_unknown_fields=True):
     accounts: list[Standing]
     prices_from: dict[str, str]
     warnings: list[str]
+    settled: bool | UnsetType = UNSET
 
 
 class Valuation:
     """Add each account, and then ask for the ranking."""
 
-    def __init__(self, prices: Prices, fee_accounts: Collection[str | None]) -> None:
-        self._prices, self._fee_accounts = prices, fee_accounts
+    def __init__(self, prices: Prices, left_out: Collection[str | None]) -> None:
+        self._prices, self._left_out = prices, left_out
         self._rows: list[tuple[str, int, int | None, list[str]]] = []
         self._unpriced: set[str] = set()
         self._lacks_history = False
@@ -50,7 +52,7 @@ class Valuation:
     def add(self, account: str, held: Held, came_in: Mapping[str, int] | None) -> None:
         """`came_in` is the sum of its deposits, withdrawals and transfers, in fine units by asset, or None."""
         amounts = self._prices.amounts(held)
-        if account in self._fee_accounts or not (any(amounts.values()) or came_in):
+        if account in self._left_out or not (any(amounts.values()) or came_in):
             return
         value, unpriced = self._prices.worth(amounts)
         amounts.subtract(came_in or {})
@@ -59,7 +61,7 @@ class Valuation:
         self._unpriced.update(unpriced, traded)
         self._rows.append((account, value, None if came_in is None or traded else profit, unpriced))
 
-    def ranking(self) -> Ranking:
+    def ranking(self, *, settled: bool = False) -> Ranking:
         has_profits = all(profit is not None for _, _, profit, _ in self._rows)
         scored = sorted((-(row[2] or 0) if has_profits else -row[1], row) for row in self._rows)
         ranks: dict[int, int] = {}
@@ -80,10 +82,13 @@ class Valuation:
         ]
         if self._lacks_history:
             warnings.append("the history of this node lacks earlier deposits and transfers, so profits are unknown")
+        if settled and self._prices.markets:
+            warnings.append("only contracts are settled, so other assets still count at the prices of their markets")
         return Ranking(
             asset=self._prices.asset,
             ranked_by="profit" if has_profits else "value",
             accounts=standings,
             prices_from=self._prices.markets,
             warnings=warnings,
+            settled=settled or UNSET,
         )

@@ -6,24 +6,34 @@ import asyncio
 import os
 import signal
 import sys
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
 
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path, yield_to_parent
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.rows import lines_named
+from raftbook.serving.group.pseudonyms import GivenHashes
 from raftbook.serving.group.roster import Roster, read_roster
 
 _TIMEOUT_S: Final = 30
 _MEMORY_BYTES: Final = 1 << 30
-_Arguments = tuple[bytes, dict[str, int], list[str], str | None, list[str], list[str]]
+_Arguments = tuple[bytes, dict[str, int], list[str], str | None, list[str], list[str], dict[str, str] | None]
 
 
 async def read_roster_apart(
-    data: bytes, assets: dict[str, int], for_all: list[str], sheet: str | None, columns: list[str], imported: list[str]
+    data: bytes,
+    assets: dict[str, int],
+    for_all: list[str],
+    sheet: str | None,
+    columns: list[str],
+    imported: list[str],
+    hashes: dict[str, str] | None = None,
 ) -> Roster:
-    """As `read_roster`."""
+    """As `read_roster`. With `hashes`, a new group gets pseudonyms."""
     process = await asyncio.create_subprocess_exec(
         *module_command("raftbook.serving.group.reader"),
         env=with_import_path(dict(os.environ)),
@@ -31,7 +41,7 @@ async def read_roster_apart(
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )
-    arguments: _Arguments = (data, assets, for_all, sheet, columns, imported)
+    arguments: _Arguments = (data, assets, for_all, sheet, columns, imported, hashes)
     output = b""
     try:
         with suppress(TimeoutError):
@@ -53,6 +63,19 @@ async def read_roster_apart(
     return answer
 
 
+def _hidden_if_new(read: Callable[..., Roster], imported: set[str], hashes: GivenHashes) -> Roster:
+    """A group keeps its kind of accounts, so nobody gets a second account with new money."""
+    hidden, plain = read(secret=hashes), read()
+    pairs = zip(hidden.people, plain.people, strict=True)
+    named = [one.line for one, other in pairs if other.account in imported and one.account not in imported]
+    if named and any(one.account in imported for one in hidden.people):
+        raise InvalidCommandError(
+            f"{lines_named(named)}: an earlier import gave an account under this name, but others of this roster have "
+            "pseudonyms; import these rows as a roster of their own"
+        )
+    return msgspec.structs.replace(plain if named else hidden, has_pseudonyms=not named)
+
+
 def main() -> None:
     import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
 
@@ -61,10 +84,16 @@ def main() -> None:
     with suppress(ValueError):  # The limit is lower already, or the system has none.
         resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     answer: Roster | str
+    data, assets, for_all, sheet, columns, imported, known = msgspec.msgpack.decode(
+        sys.stdin.buffer.read(), type=_Arguments
+    )
+    read, hashes = partial(read_roster, data, assets, for_all, sheet, columns, imported), GivenHashes(known or {})
     try:
-        answer = read_roster(*msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Arguments))
+        answer = read() if known is None else _hidden_if_new(read, set(imported), hashes)
     except InvalidCommandError as error:
         answer = str(error)
+    if hashes.missing:  # The answer rests on placeholders.
+        answer = Roster(people=[], notes=[], to_hash=sorted(hashes.missing))
     sys.stdout.buffer.write(msgspec.msgpack.encode(answer))
 
 

@@ -17,7 +17,7 @@ from itertools import chain, dropwhile, islice, pairwise, product
 from typing import Final, NamedTuple
 
 from anyascii import anyascii
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import decimal_text
@@ -59,7 +59,7 @@ from raftbook.serving.group.columns import (
 )
 from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, TOTAL, why_no_person
 from raftbook.serving.group.owners import Owners, key_name
-from raftbook.serving.group.pseudonyms import pseudonym_of
+from raftbook.serving.group.pseudonyms import Secret, pseudonym_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
 
 REFERENCE_PREFIX: Final = "roster-"
@@ -105,10 +105,15 @@ class Person(Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class Roster(Struct, kw_only=True, forbid_unknown_fields=True):
-    """The people of a roster. `notes` say what was skipped, or is in doubt."""
+    """The people of a roster. `notes` say what was skipped, or is in doubt.
+
+    The answer to a request with `hashes` says whether it `has_pseudonyms`, or has no people and lists texts `to_hash`.
+    """
 
     people: list[Person]
     notes: list[str]
+    has_pseudonyms: bool | UnsetType = UNSET
+    to_hash: list[str] | UnsetType = UNSET
 
 
 class _Who(NamedTuple):
@@ -139,7 +144,7 @@ def read_roster(
     columns: Sequence[str] = (),
     imported: Collection[str] = (),
     *,
-    secret: bytes | None = None,
+    secret: Secret | None = None,
 ) -> Roster:
     """`assets` has the decimals of each. `for_all` are amounts such as 1000USD, for rows without their own.
 
@@ -343,7 +348,7 @@ def _tag(identity: str) -> str:
     return sha256(identity.casefold().encode()).hexdigest()[:_TAG_DIGITS]
 
 
-def _hidden(account: str, secret: bytes | None) -> str:
+def _hidden(account: str, secret: Secret | None) -> str:
     return account if secret is None else pseudonym_of(secret, account)
 
 
@@ -495,7 +500,7 @@ class _Table:
         is_plain = self._delimiter == "," and not any("." in cell or _ends_with_unit(cell) for cell in cells)
         return marks.pop() if len(marks) == 1 else "." if is_plain and not marks else ""
 
-    def people(self, secret: bytes | None, imported: Collection[str]) -> list[Person]:
+    def people(self, secret: Secret | None, imported: Collection[str]) -> list[Person]:
         people: list[tuple[Row, _Who, Person]] = []
         lines: dict[str, int] = {}
         faults = []

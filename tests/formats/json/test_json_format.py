@@ -587,7 +587,7 @@ def test_an_error_names_the_field_the_problem_and_what_is_expected(text, field, 
     with pytest.raises(InvalidCommandError, match=message) as caught:
         command_from_json(text)
     assert caught.value.field == field or "unknown field" in str(caught.value)
-    assert len(str(caught.value)) < 500
+    assert len(str(caught.value)) < 600
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import msgspec
 
 from raftbook.cluster.config.cluster import RankingConfig
@@ -134,3 +136,37 @@ async def test_adjustments_are_profit_or_loss_and_a_corrected_trade_sets_no_pric
     back = {"asset": "USD", "amount": "9", "from_account": "ben", "to_account": "ann", "reference": "q1"}
     undone = await after({"op": "correct_payment", **back, "explanation": "the dividend was mistyped"})
     assert undone == [("ben", "105.00", "5.00"), ("ann", "995.00", "-5.00")]
+
+
+async def test_only_settled_results_count_and_makers_and_earlier_classes_are_left_out():
+    usual = RankingConfig(enabled=True, settled=True, without=("maker",))
+    venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=usual))
+
+    async def profits(*commands, query=""):
+        await venue.submit(*(command_from_fields(one["op"], one) for one in (*commands, {"op": "tick"})))
+        async with venue.unchecked_client(READER) as client:
+            found = (await client.get(f"/v1/ranking{query}")).json()
+        return {one["account"]: one["profit"] for one in found["accounts"]}
+
+    rain = {"op": "add_question", "question": "RAIN", "title": "Rain?", "quote_asset": "USD"}
+    await profits({"op": "add_asset", "asset": "USD", "decimals": 2}, rain, money("deposit", "old", "100", "USD"))
+    await asyncio.sleep(1)
+    start = venue.service.log_time_now
+    await asyncio.sleep(1)
+    assert await profits(
+        *(money("deposit", name, "100", "USD") for name in ("ann", "maker")),
+        *trade("RAIN", "old", "maker", "10", "0.5"),
+        *trade("RAIN", "ann", "old", "10", "0.6"),
+        *trade("RAIN", "ann", "maker", "30", "0.9"),
+    ) == {"ann": "0.00", "old": "0.00"}
+    assert await profits(query="?settled=false&without=") == {"ann": "3.00", "old": "1.00", "maker": "-4.00"}
+    assert await profits({"op": "settle_question", "question": "RAIN", "winner": "no"}) == {
+        "old": "1.00",
+        "ann": "-33.00",
+    }
+    paid = {"asset": "USD", "amount": "2", "from_account": "maker", "to_account": "ann", "reference": "p"}
+    assert await profits(
+        {"op": "correct_question", "question": "RAIN", "winner": "yes", "explanation": "It rained."},
+        {"op": "correct_payment", "explanation": "Sorry.", **paid},
+        query=f"?since={start}",
+    ) == {"ann": "9.00"}

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 from starlette.requests import Request
 
 from raftbook.errors import ProblemError
 from raftbook.formats.json.numbers import number_text
+from raftbook.formats.json.typed.iso_times import parse_bound
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.listings import live_symbols
@@ -31,7 +32,15 @@ from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.accounts import SLICE_ACCOUNTS, of_all_accounts, prices_in
 from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.doors.v1.reading.body import read_document
-from raftbook.serving.doors.v1.reading.query import ASSET, Query, settle_read
+from raftbook.serving.doors.v1.reading.query import (
+    ASSET,
+    TRUE,
+    Parameter,
+    Query,
+    flag_parameter,
+    settle_read,
+    time_parameter,
+)
 from raftbook.serving.group.owners import KnownKey, Owners
 from raftbook.serving.group.ranking import Ranking, Valuation
 from raftbook.serving.group.reader import read_roster_apart
@@ -39,12 +48,24 @@ from raftbook.serving.group.roster import REFERENCE_PREFIX, Person, Roster, chec
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.events import TransferEvent
-from raftbook.vocabulary.types import Role, TransferType
+from raftbook.vocabulary.fields import pattern_of
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, Role, TransferType
 
 _TAG: Final = "Accounts"
 _IN_ASSET: Final = ASSET._replace(
     description="The asset of all figures. It may be left out if all markets have the same quote asset."
 )
+_SETTLED: Final = flag_parameter("settled", "Count a contract only when it is settled. Until then, it counts at cost.")
+_WITHOUT: Final = Parameter(
+    "without",
+    {
+        "type": "string",
+        "pattern": pattern_of(f"(?:{IDENTIFIER_PATTERN.pattern}(?:,{IDENTIFIER_PATTERN.pattern}){{0,99}})?"),
+    },
+    "Leave out these accounts, such as makers.",
+    expectation="at most 100 accounts, with commas between them",
+)
+_SINCE: Final = time_parameter("since", "Leave out accounts that had a deposit or a transfer before this time.", 0)
 _TRANSFERS_PER_PAGE: Final = 500
 _HISTORY_WAIT_S: Final = 5.0
 _IS_OFF: Final = (
@@ -57,12 +78,17 @@ class RosterFile(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """`file` is a table or a workbook. `deposits` are amounts for everybody, such as 1000USD.
 
     `columns` name the columns that say who a person is, such as name=identifier.
+
+    With `hashes`, a new group gets pseudonyms, and the node never sees their secret. Begin with none, and ask again
+    while the answer has texts `to_hash`. The hash of a text is the first 10 hexadecimal digits of the HMAC-SHA256 of
+    `raftbook-pseudonym-v1`, a line feed and the text, with the secret of the admin key.
     """
 
     file: bytes
     deposits: list[str] = []
     sheet: str | None = None
     columns: list[str] = []
+    hashes: dict[str, Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{10}$", max_length=10)]] | None = None
 
 
 class GroupHandlers(Handlers):
@@ -71,12 +97,19 @@ class GroupHandlers(Handlers):
         self._one_reader = asyncio.Lock()
         self._medians = Medians()
 
-    @read_endpoint("/v1/ranking", Ranking, query=(_IN_ASSET,), problems=problem_codes.RANKING_OFF, tag=_TAG)
+    @read_endpoint(
+        "/v1/ranking",
+        Ranking,
+        query=(_IN_ASSET, _SETTLED, _WITHOUT, _SINCE),
+        problems=problem_codes.RANKING_OFF,
+        tag=_TAG,
+    )
     async def ranking(self, request: Request, query: Query) -> Reading:
         """The value and the profit of each account, the best first. Fee accounts are left out.
 
         The value is as in `/v1/accounts/{account}/value`. The profit is the value less what came in by deposits and
         transfers, at the same prices. Where keys are required, this needs an admin key, unless `[ranking]` is enabled.
+        That table of the configuration also has the defaults of `settled`, `without` and `since`.
         """
         key = caller_of(request.scope).record
         is_open = self._reads.config.ranking.enabled or self._desk.keys is None
@@ -84,6 +117,10 @@ class GroupHandlers(Handlers):
             raise ProblemError(409, "ranking_off", _IS_OFF)
         await settle_read(self._desk, query)
         asset = query["asset"] or _only_quote_asset(self._reads.state)
+        usual = self._reads.config.ranking
+        settled = query["settled"] in TRUE if "settled" in query else usual.settled
+        without = query["without"].split(",") if "without" in query else usual.without
+        since = query["since"] if "since" in query or usual.since is None else parse_bound(usual.since.isoformat())
 
         async def read() -> HttpAnswer:
             turn = self._desk.slices.turn
@@ -93,11 +130,12 @@ class GroupHandlers(Handlers):
                 instruments = instruments_of(state)
                 if (count := len(instruments)) not in contracts:  # A contract may be added between two slices.
                     contracts[count] = [symbol for symbol in live_symbols(state) if instruments[symbol].is_contract]
-                return held_by(state, account, contracts[count])
+                return held_by(state, account, contracts[count], at_cost=settled)
 
             log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, turn)
             prices = await prices_in(asset, self._desk, self._medians)
-            valuation = Valuation(prices, set(fee_accounts_of(self._reads.state)))
+            earlier = await self._funded_before(since) if since else set()
+            valuation = Valuation(prices, {*fee_accounts_of(self._reads.state), *without, *(earlier or ())})
             totals = await self._reads.history.ask(FindCameIn(log_index), Totals, timeout_s=_HISTORY_WAIT_S)
             came_in = {} if totals.row is None else came_in_by_account(totals.row)
             for count, account in enumerate(holdings.keys() | came_in.keys(), 1):
@@ -105,11 +143,38 @@ class GroupHandlers(Handlers):
                 valuation.add(account, holdings.get(account, Held({}, {})), moved)
                 if count % SLICE_ACCOUNTS == 0:
                     await turn()
-            ranking = valuation.ranking()
+            ranking = valuation.ranking(settled=settled)
+            if earlier is None:
+                ranking.warnings.append(
+                    "the history of this node does not reach back to `since`, so earlier accounts are listed too"
+                )
+            if "without" in query:
+                unknown = [one for one in without if one and one not in holdings and one not in came_in]
+                ranking.warnings += [f"there is no account {one} to leave out" for one in unknown]
+            fields = {name: one for name, one in msgspec.structs.asdict(ranking).items() if one is not msgspec.UNSET}
             rows = Items(ranking.accounts, msgspec.structs.asdict)
-            return HttpAnswer({**msgspec.structs.asdict(ranking), "accounts": rows}, log_index)
+            return HttpAnswer({**fields, "accounts": rows}, log_index)
 
         return Reading(SMALL_READING + 1, read)
+
+    async def _funded_before(self, time: int) -> set[str] | None:
+        """The accounts with a deposit or a transfer before this time. None if the history cannot tell."""
+        history = self._reads.history
+
+        async def last_before(what: Literal["transfers", "trades"]) -> Page:
+            find = Find(what, 1, to_time=time, newest_first=True)
+            while not (page := await history.ask(find, Page, timeout_s=_HISTORY_WAIT_S)).answers and page.cursor:
+                find = msgspec.structs.replace(find, cursor=page.cursor)
+            return page
+
+        if (page := await last_before("transfers")).answers:
+            up_to = decode_transfer(page.answers[0].item).log_index
+        elif page.complete_from and (await last_before("trades")).answers:
+            up_to = page.complete_from - 1  # All that the history has removed came before the time.
+        else:
+            return None if page.complete_from else set()
+        totals = await history.ask(FindCameIn(up_to), Totals, timeout_s=_HISTORY_WAIT_S)
+        return None if totals.row is None else set(came_in_by_account(totals.row))
 
     @Endpoint(
         "POST",
@@ -139,10 +204,15 @@ class GroupHandlers(Handlers):
         is_complete = await self._each_transfer(add, self._reads.state.index)
         imported = list(_owners(self._reads.state, []).imported(earlier))
         async with self._one_reader:
-            roster = await read_roster_apart(given.file, assets, given.deposits, given.sheet, given.columns, imported)
+            roster = await read_roster_apart(
+                given.file, assets, given.deposits, given.sheet, given.columns, imported, given.hashes
+            )
+        if roster.to_hash:
+            return HttpAnswer({"people": [], "notes": [], "to_hash": roster.to_hash}, None)
         check_owners(roster, _owners(self._reads.state, roster.people))
         mark_done(roster, earlier, is_complete=is_complete)
-        return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes}, None)
+        kind = {} if given.hashes is None else {"has_pseudonyms": roster.has_pseudonyms}
+        return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes, **kind}, None)
 
     async def _each_transfer(self, take: Callable[[TransferEvent], None], log_index: int) -> bool:
         """Gives `take` the transfers up to `log_index`. Returns whether the history has all of them."""

@@ -15,23 +15,55 @@ const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts 
 const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", options: { "": "Refuse", yes: "Allow a debt" }, value: "", isWide: true };
 /** No answer can have this name. */
 const VOID = "(void)";
+/** @type {Field} */
+const TITLE = { name: "title", label: "Question", placeholder: "Will it rain on 1 May?", required: true, dir: "auto", isWide: true };
+/** @type {Field} */
+const RULES = { name: "rules", label: "Rules", hint: "what decides it, and when it is void", rows: 4, dir: "auto", isWide: true };
 
 /** @param {Venue} venue */
 export async function addQuestion(venue) {
   await ask(venue, {
     title: "Add a question",
-    text: "Each answer becomes a contract from 0 to 1, such as RACE-ANN. They trade at once.",
+    text: "It trades at once. You can edit the question and its rules later, but not its answers.",
     fields: [
-      { name: "question", label: "Name", placeholder: "RACE", required: true },
+      TITLE,
+      { name: "answers", label: "Answers", hint: "one on each line; none for yes or no", rows: 3, dir: "auto", isWide: true },
+      RULES,
+      { name: "deadline", label: "Deadline", hint: `trading ends then; time in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`, type: "datetime-local", max: "2200-01-01T00:00", isWide: true },
+      { name: "question", label: "Short name", placeholder: "RAIN", required: true },
       { name: "quote_asset", label: "Quote asset", options: await someAssets(venue) },
-      { name: "title", label: "Title", placeholder: "Who wins?", required: true, isWide: true },
-      { name: "answers", label: "Answers", hint: "with spaces or commas between them", placeholder: "ANN BEN CAT", required: true, isWide: true },
       ...FEES,
       { ...MAX_POSITION, placeholder: "none" },
     ],
     yes: "Add",
-    commands: (values) => [{ op: "add_question", ...values, answers: String(values.answers).split(/[\s,]+/).filter(Boolean) }],
+    commands: ({ answers, deadline, ...values }) => [
+      { op: "add_question", ...values, answers: answersIn(String(answers ?? "")), end_time: deadline === undefined ? undefined : BigInt(Date.parse(String(deadline))) * 1_000_000n },
+    ],
     done: ({ question }) => `${question} was added`,
+  });
+}
+
+/** One answer on each line, or a single line with commas. Yes and no need no answers. @param {string} text */
+function answersIn(text) {
+  const answers = text.split(text.includes("\n") ? "\n" : /(?<!\d),|,(?!\d{3})|[，、،]/).map((each) => each.trim()).filter(Boolean);
+  return text === "" || answers.map((each) => each.toLowerCase()).sort().join("\n") === "no\nyes" ? undefined : answers;
+}
+
+/** @param {Venue} venue @param {string} name */
+async function questionNamed(venue, name) {
+  return known((await venue.read(`/v1/questions?question=${name}`)).find((each) => each.question === name));
+}
+
+/** @param {Venue} venue @param {string} question */
+export async function editQuestion(venue, question) {
+  const { title, rules } = await questionNamed(venue, question);
+  await ask(venue, {
+    title: `Edit ${question}`,
+    text: "People may have bet on these words. Everybody sees that they were edited, and when.",
+    fields: [{ ...TITLE, value: title }, { ...RULES, value: rules, required: rules !== undefined }],
+    yes: "Save",
+    commands: (values) => [{ op: "edit_question", question, ...values }],
+    done: () => `${question} was edited`,
   });
 }
 
@@ -40,10 +72,11 @@ export async function addQuestion(venue) {
  * @param {Venue} venue @param {string} question @param {"settle_question" | "correct_question"} op
  */
 export async function chooseWinner(venue, question, op) {
-  const { answers } = known((await venue.read(`/v1/questions?question=${question}`)).find((each) => each.question === question));
+  const { answers, yes_no: isYesNo } = await questionNamed(venue, question);
   const isFirst = op === "settle_question";
   const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
-  const choices = { ...Object.fromEntries(offered.map(({ answer }) => [answer, answer])), [VOID]: "Void: equal shares" };
+  /** @type {Record<string, string>} */
+  const choices = { ...(isYesNo ? { YES: "Yes", NO: "No" } : Object.fromEntries(offered.map(({ answer, text }) => [answer, text ?? answer]))), [VOID]: "Void: equal shares" };
   await askWithDryRun(venue, {
     title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
     text: [
@@ -53,7 +86,7 @@ export async function chooseWinner(venue, question, op) {
     fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [] : [EXPLANATION, ALLOW_DEBT])],
     yes: isFirst ? "Settle" : "Correct",
     commands: ({ winner, ...rest }) => [{ op, question, ...resultOf(winner), ...rest }],
-    done: ({ winner }) => (String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().join(" and ")}`),
+    done: ({ winner }) => (String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
   });
 }
 
@@ -65,8 +98,8 @@ function resultOf(ticked) {
   return { winners };
 }
 
-/** @param {Venue} venue @param {V1.Instrument} listing */
-export function correctResult(venue, { symbol, question }) {
+/** @param {Venue} venue @param {string} symbol @param {string | undefined} question */
+export function correctResult(venue, symbol, question) {
   if (question !== undefined) return chooseWinner(venue, question, "correct_question");
   return askWithDryRun(venue, {
     title: `Correct the result of ${symbol}`,

@@ -30,7 +30,7 @@ export async function addInstrument(venue) {
   const assets = { "": "None", ...(await assetOptions(venue)) };
   await ask(venue, {
     title: "Add an instrument",
-    text: "It trades at once. Its symbol, decimals, tick and lot can never be changed. With both assets, orders are backed by money. A contract has a quote asset, a floor and a cap: 0 and 1 for a question with yes or no.",
+    text: "It trades at once. Its symbol, decimals, tick and lot can never be changed. With both assets, orders are backed by money. A contract has a quote asset, a floor and a cap. For yes or no, use Add question.",
     fields: [
       { name: "symbol", label: "Symbol", required: true, isWide: true },
       { name: "title", label: "Title", placeholder: "optional", isWide: true },

@@ -1,6 +1,6 @@
 // The operator's first view: what needs a hand, the nodes, and all instruments.
 
-import { addQuestion } from "./adjustments.js";
+import { addQuestion, editQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
 import { button, counted, listingPill, ENDED_SHOWN, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
 import { editSchedule } from "./schedule_form.js";
@@ -43,6 +43,8 @@ const NEEDS = {
 export function instrumentsView(venue) {
   /** @type {Listing[]} */
   let listings = [];
+  /** The open questions, by the symbols of their contracts. @type {Map<string, string>} */
+  let questions = new Map();
   /** By symbol, the one that was read longest ago first. @type {Map<string, V1.Indication | undefined>} */
   const indications = new Map();
   /** @param {ListingActions} actions @param {Listing} listing */
@@ -50,7 +52,7 @@ export function instrumentsView(venue) {
   /** @type {Table<V1.OperatorNeed & {listing?: Listing}>} */
   const needs = new Table({
     columns: [
-      { title: "Where", cell: ({ listing, symbol, node, reason }) => (listing ? named(FOR_ALL_ANSWERS.has(reason) ? { ...listing, symbol: listing.question ?? listing.symbol } : listing) : element("b", {}, symbol ?? node ?? (reason === "debts" ? "Accounts" : "Cluster"))) },
+      { title: "Where", cell: ({ listing, symbol, node, reason }) => (listing ? named(FOR_ALL_ANSWERS.has(reason) ? { ...listing, answer_text: undefined, symbol: listing.question ?? listing.symbol } : listing) : element("b", {}, symbol ?? node ?? (reason === "debts" ? "Accounts" : "Cluster"))) },
       { title: "Why", cell: ({ listing, reason, detail }) => (listing && NEEDS[reason]?.text(listing)) ?? withCommands(detail) },
     ],
     key: ({ symbol, reason, detail }) => (symbol === undefined ? detail : `${symbol} ${reason}`),
@@ -80,7 +82,7 @@ export function instrumentsView(venue) {
       numbers("Orders", "resting_orders"),
     ],
     key: ({ symbol }) => symbol,
-    actions: (listing) => bound(actionsOf(listing), listing),
+    actions: (listing) => ({ ...(questions.has(listing.symbol) && { Edit: () => editQuestion(venue, known(questions.get(listing.symbol))) }), ...bound(actionsOf(listing), listing) }),
     empty: "No instruments.",
   });
   /** @returns {Listing[]} */
@@ -106,6 +108,8 @@ export function instrumentsView(venue) {
     if (listed.some((each) => each.symbol === symbol)) tickers.push(...(await venue.readSome("/v1/tickers", { symbol })).tickers);
     const bySymbol = new Map(tickers.map((ticker) => [ticker.symbol, ticker]));
     listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
+    const asked = listed.some((each) => each.cap_price !== undefined) ? await venue.readSome("/v1/questions", { ended }) : [];
+    questions = new Map(asked.filter(({ status }) => status === "open").flatMap(({ question, answers }) => answers.map((answer) => [answer.symbol, question])));
     await loadIndications();
     table.show(found());
   }

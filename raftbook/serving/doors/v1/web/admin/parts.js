@@ -46,7 +46,8 @@ export function statusPill(status) {
  * The symbol of an instrument, and its title if it has one.
  * @param {V1.Instrument} listing
  */
-export function named({ symbol, title }) {
+export function named({ symbol, title: asked, answer_text: answer }) {
+  const title = answer === undefined ? asked : `${answer} · ${asked}`;
   return element("span", { class: "named", title }, element("b", {}, symbol), element("bdi", { class: "soft" }, title ?? ""));
 }
 

@@ -17,6 +17,8 @@ export function settleView(venue, subject) {
   let symbol = subject;
   /** @type {V1.Instrument | null} */
   let listing = null;
+  /** The question that the contract belongs to. @type {V1.Question | undefined} */
+  let asked;
   const contracts = chooser("settle", "No contracts.");
   const terms = facts();
   const preview = facts();
@@ -48,8 +50,8 @@ export function settleView(venue, subject) {
   const halting = button("Halt first", () => halt(venue, known(listing)));
   const settling = button("Settle", settle, "danger");
   const result = panel("Result", [], element("div", { class: "controls" }, ...answers, middle, price, element("span", { class: "grow" }), halting, settling), preview.node);
-  const choosing = button("Choose the winner", () => chooseWinner(venue, known(listing?.question), "settle_question"), "primary");
-  const correcting = button("Correct the result", () => correctResult(venue, known(listing)));
+  const choosing = button("Choose the winner", () => chooseWinner(venue, known(asked).question, "settle_question"), "primary");
+  const correcting = button("Correct the result", () => correctResult(venue, known(symbol), asked?.question));
   const details = [panel("Contract", [choosing, correcting], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
 
   /** @param {string} text */
@@ -94,24 +96,26 @@ export function settleView(venue, subject) {
       for (const each of details) each.hidden = true;
       return;
     }
-    const asked = listing.question === undefined ? [] : await venue.read(`/v1/questions?question=${listing.question}`);
+    asked = (await venue.read(`/v1/questions?question=${listing.question ?? symbol}`)).find((each) => each.answers.some((answer) => answer.symbol === symbol));
     const { settlement_price: settledAt, position_count: count = 0, status } = listing;
     for (const each of details) each.hidden = each === result && settledAt !== undefined;
     // An answer can only be ruled out alone, and only while another is left.
     const { question } = listing;
-    const left = asked.flatMap((each) => each.answers).filter((each) => each.settlement_price === undefined);
+    const left = (asked?.answers ?? []).filter((each) => each.settlement_price === undefined);
     for (const each of answers) each.hidden = !new Instrument(listing).isQuestion;
     for (const each of [middle, price]) each.hidden = question !== undefined;
-    if (question !== undefined) {
+    if (asked !== undefined) {
       answers[0].hidden = true;
       result.hidden ||= left.length < 2;
     }
-    choosing.hidden = question === undefined || left.length === 0;
+    choosing.hidden = left.length === 0;
     correcting.hidden = settledAt === undefined;
     settling.disabled = status === "trading" || status === "auction";
     halting.hidden = !settling.disabled;
     terms.show({
       Name: listing.title === undefined ? listing.symbol : `${symbol}: ${listing.title}`,
+      ...(listing.answer_text !== undefined && { Answer: listing.answer_text }),
+      ...(asked?.rules !== undefined && { Rules: asked.rules }),
       Range: `${grouped(known(listing.floor_price))} to ${grouped(known(listing.cap_price))}`,
       "Open interest": grouped(known(listing.open_interest)),
       Collateral: `${shorter(grouped(known(listing.collateral)))} ${listing.quote_asset}`,

@@ -1,7 +1,7 @@
 // The view "Group" of the operator's page: accounts, keys, deposits and cards from a roster, as `raftbook account import` makes them.
 
 import { card } from "./cards.js";
-import { keysOf } from "./keys.js";
+import { hashesOf, keysOf } from "./keys.js";
 import { button, counted, panel, Table } from "../admin/parts.js";
 import { messageOf } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
@@ -13,6 +13,14 @@ import { inWords, sentence } from "../basics/reasons.js";
 
 const KEY_WORDS = { new: "new", exists: "exists", foreign: "made with another admin key" };
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
+const PSEUDONYM = /^trader-[0-9a-f]{10}$/;
+const NAMES = {
+  hidden: "the accounts are pseudonyms, and the exchange stores no name; keep the roster and your admin key, which show whose they are",
+  stored: "these accounts are made from the names, which the exchange stores for ever",
+};
+/** The node needs the hashes of the accounts, then those for the names of the keys. */
+const MOST_READINGS = 6;
+const LARGEST_BODY_BYTES = 4 << 20;
 const LARGEST_FILE_BYTES = 3_000_000;
 /** After these refusals, the reference of a deposit is used up, and every import has the same reference. */
 const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range"]);
@@ -36,11 +44,13 @@ export function groupView(venue, credentials) {
       { title: "Key", cell: ({ key }) => (key === undefined ? "none" : KEY_WORDS[key.state]) },
     ],
     key: ({ account }) => account,
-    empty: "Choose a list with a column such as name or email. The exchange does not store the names.",
+    empty: "Choose a list with a column such as name or email. With an admin key, a new group gets pseudonyms. Without one, or if the group was imported by name before, the exchange stores the names for ever.",
   });
   const cards = element("div", { class: "cards" });
   const cardsPanel = panel("Cards", [button("Print", () => print(), "primary")], cards);
   let isBusy = false;
+  /** The doubt that the operator has read. @type {string | null} */
+  let shownDoubt = null;
 
   /** @param {NoticeKind} kind @param {...string} lines */
   const tell = (kind, ...lines) => {
@@ -49,22 +59,28 @@ export function groupView(venue, credentials) {
   };
   const clear = () => {
     tell("plain");
+    shownDoubt = null;
     table.show([]);
     cards.replaceChildren();
     cardsPanel.hidden = true;
   };
   /**
    * An import reads the roster again, so that it adds only what is missing at that moment.
-   * @param {boolean} isForReal
+   * @param {boolean} wantsImport
    */
-  const run = async (isForReal) => {
+  const run = async (wantsImport) => {
     if (isBusy) return;
     isBusy = form.inert = true;
+    const readDoubt = shownDoubt;
     clear();
     try {
       const page = pageOf(address.value);
-      const { people, notes } = await plan(venue, credentials.key, file.files?.[0], deposits.value, columns.value);
-      const work = people.flatMap(workFor);
+      const { people, notes, doubt } = await plan(venue, credentials.key, file.files?.[0], deposits.value, columns.value);
+      // The order of a roster is often that of the names, and the log would show it.
+      const work = [...people].sort((one, other) => (one.account < other.account ? -1 : 1)).flatMap(workFor);
+      const isForReal = wantsImport && (doubt === null || doubt === readDoubt);
+      shownDoubt = doubt;
+      if (doubt !== null && !isForReal) notes.push(`warning: ${doubt}; to go on, press Import`);
       table.show(people);
       if (isForReal) await send(venue, work).finally(() => table.show(people));
       const keyCount = work.filter(({ deposit }) => deposit === undefined).length;
@@ -93,12 +109,13 @@ function pageOf(text) {
 
 /**
  * The people of the roster, each with a `key` if an admin key is in use. This changes nothing.
+ * The operator must read a `doubt` before the import.
  * @param {Venue} venue
  * @param {Key | null} admin
  * @param {File | undefined} file
  * @param {string} deposits
  * @param {string} columns
- * @returns {Promise<{people: Member[], notes: string[]}>}
+ * @returns {Promise<{people: Member[], notes: string[], doubt: string | null}>}
  */
 async function plan(venue, admin, file, deposits, columns) {
   if (file === undefined) throw new Error("choose the file of a roster first");
@@ -112,9 +129,30 @@ async function plan(venue, admin, file, deposits, columns) {
   const named = columns.split(/[;,](?=[^;,=]*=)/).filter((text) => text.trim() !== "");
   const { document: listed, node } = await venue.api.get("/v1/keys?consistency=linearizable");
   // A node of an earlier release refuses the field `columns`.
-  const { people, notes } = await venue.api.post(node, "/v1/roster", JSON.stringify({ file: encoded, deposits: amounts, columns: named.length > 0 ? named : undefined }));
-  const keys = admin === null ? null : await keysOf(people, admin, listed);
-  return { people: people.map((person) => ({ ...person, key: keys?.get(person.account) })), notes };
+  const body = { file: encoded, deposits: amounts, columns: named.length > 0 ? named : undefined };
+  /** @type {Record<string, string> | undefined} */
+  let hashes = admin === null ? undefined : {};
+  for (let count = 0; count < MOST_READINGS; count += 1) {
+    const text = JSON.stringify({ ...body, hashes });
+    if (text.length > LARGEST_BODY_BYTES) break;
+    const { people, notes, to_hash: texts, has_pseudonyms: isHidden = false } = await venue.api.post(node, "/v1/roster", text);
+    if (admin !== null && texts !== undefined) {
+      hashes = { ...hashes, ...(await hashesOf(texts, admin)) };
+      continue;
+    }
+    const keys = admin === null ? null : await keysOf(people, admin, listed);
+    const members = people.map((person) => ({ ...person, key: keys?.get(person.account) }));
+    return { people: members, notes: [isHidden ? NAMES.hidden : NAMES.stored, ...notes], doubt: keys && doubtOf(members, keys, isHidden) };
+  }
+  throw new Error("this roster is too large for the page; delete columns that it does not need, or use raftbook account import with --pseudonyms");
+}
+
+/** @param {Member[]} people @param {Map<string, import("./keys.js").GroupKey>} keys Of all rosters. @param {boolean} isHidden */
+function doubtOf(people, keys, isHidden) {
+  const newCount = people.filter(({ key }) => key?.state === "new").length;
+  if (!isHidden && newCount > 0) return "some of these people were imported by name before, so the new ones get no pseudonyms either, unless they have a roster of their own";
+  const hasForeign = [...keys].some(([account, { state }]) => state === "foreign" && PSEUDONYM.test(account));
+  return hasForeign && newCount === people.length ? "another admin key has given pseudonyms here; if these are the same people, use that key, since yours gives them second accounts and deposits" : null;
 }
 
 /**

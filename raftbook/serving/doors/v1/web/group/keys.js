@@ -12,11 +12,7 @@ const NAME_PREFIX = "roster:";
  * @param {V1.Person[]} people @param {Key} admin @param {V1.ApiKey[]} listed
  */
 export async function keysOf(people, admin, listed) {
-  const source = await crypto.subtle.importKey("raw", fromBase64Url(admin.secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
-  const accounts = new Set(listed.flatMap((key) => key.accounts));
-  for (const { line, account } of people) {
-    if (accounts.has(await pseudonymOf(source, account))) throw new Error(`line ${line}: an earlier import gave a pseudonym; use raftbook account import with --pseudonyms`);
-  }
+  const source = await sourceOf(admin);
   /** @type {Map<string, GroupKey>} */
   const found = new Map();
   for (const { key_id: keyId, name, accounts: its, public_key: known, revoked_at: revokedAt = null } of listed) {
@@ -35,10 +31,19 @@ export async function keysOf(people, admin, listed) {
   return found;
 }
 
-/** As in raftbook/serving/group/pseudonyms.py. @param {CryptoKey} source @param {string} account */
-async function pseudonymOf(source, account) {
-  const hash = await crypto.subtle.sign("HMAC", source, new TextEncoder().encode(`raftbook-pseudonym-v1\n${account.toLowerCase()}`));
-  return `trader-${toHex(new Uint8Array(hash)).slice(0, 10)}`;
+/**
+ * The hashes from which pseudonyms are made, by text. See raftbook/serving/group/pseudonyms.py.
+ * @param {string[]} texts @param {Key} admin @returns {Promise<Record<string, string>>}
+ */
+export async function hashesOf(texts, admin) {
+  const source = await sourceOf(admin);
+  const hashes = await Promise.all(texts.map((text) => crypto.subtle.sign("HMAC", source, new TextEncoder().encode(`raftbook-pseudonym-v1\n${text}`))));
+  return Object.fromEntries(texts.map((text, place) => [text, toHex(new Uint8Array(hashes[place])).slice(0, 10)]));
+}
+
+/** @param {Key} admin */
+function sourceOf(admin) {
+  return crypto.subtle.importKey("raw", fromBase64Url(admin.secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
 }
 
 /** @param {CryptoKey} source @param {string} keyId */

@@ -1,4 +1,4 @@
-// The ranking for a projector: /ranking, or /ranking?in=USD. It asks the node again every few seconds.
+// The ranking for a projector: /ranking, or /ranking?in=USD&settled&without=maker&since=2027-02-01. It asks the node again every few seconds.
 
 import { byId, element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
@@ -21,6 +21,8 @@ takeLink(credentials);
 const api = new Api(new NodeList(location.origin), credentials);
 const asked = new URLSearchParams(location.search);
 const asset = asked.get("in") ?? asked.get("asset");
+const query = new URLSearchParams([...asked].filter(([name]) => ["settled", "without", "since"].includes(name)));
+if (asset !== null) query.set("asset", asset);
 const openKeyDialog = startKeyDialog(credentials, KEY, load);
 /** The dialog opens once for each key that is refused. @type {Key | null | undefined} */
 let refusedKey;
@@ -28,11 +30,11 @@ let refusedKey;
 async function load() {
   let problem = "";
   try {
-    show((await api.get(asset === null ? "/v1/ranking" : `/v1/ranking?asset=${encodeURIComponent(asset)}`)).document);
+    show((await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document);
   } catch (error) {
     if (!(error instanceof Refused)) problem = "The exchange does not answer, so these figures may be out of date.";
     else if (error.status === 401) problem = keyProblem(error.code, error.key);
-    else if (error.code === "malformed" && asset === null) problem = "The markets have no common asset. Add one to the address, such as /ranking?in=USD";
+    else if (error.code === "malformed" && asset === null && error.message.startsWith("asset")) problem = "The markets have no common asset. Add one to the address, such as /ranking?in=USD";
     else problem = error.message;
     if (error instanceof Refused && error.status === 401 && error.key === credentials.key && refusedKey !== error.key) {
       refusedKey = error.key;
@@ -45,8 +47,8 @@ async function load() {
 }
 
 /** @param {V1.Ranking} ranking */
-function show({ asset, ranked_by, accounts, warnings }) {
-  setText(byId("about"), `by ${ranked_by}, in ${asset} · ${grouped(accounts.length)} ${accounts.length === 1 ? "account" : "accounts"}`);
+function show({ asset, ranked_by, accounts, warnings, settled }) {
+  setText(byId("about"), `by ${ranked_by}, in ${asset}${settled ? ", settled results only" : ""} · ${grouped(accounts.length)} ${accounts.length === 1 ? "account" : "accounts"}`);
   const texts = withoutNeedlessZeros(accounts);
   const lastRank = accounts.at(-1)?.rank ?? 0;
   const tables = [];

@@ -49,8 +49,8 @@ export class AnswerList {
     const chosen = this.#chosen;
     this.#list.hidden = this.#question === null;
     if (chosen === null || this.#question === null) return;
-    this.#question.answers.forEach(({ answer, symbol, last_price: last, settlement_price: result }, place) => {
-      const row = this.#list.children[place] ?? this.#add(answer, symbol);
+    this.#question.answers.forEach(({ answer, text, symbol, last_price: last, settlement_price: result }, place) => {
+      const row = this.#list.children[place] ?? this.#add(text ?? answer, symbol);
       const held = this.#positions?.of(symbol);
       row.ariaCurrent = String(symbol === chosen.symbol);
       setText(row.children[1], result === undefined ? (last ?? "–") : `settled at ${result}`);
