@@ -109,6 +109,7 @@ ELSEWHERE = {
     "instrument settle": "tests/cli/test_venue.py, with a contract",
     "question add": "tests/cli/test_adjustments.py, with contracts and trades",
     "question settle": "as well",
+    "question edit": "as well",
     "correct trade": "as well",
     "correct payment": "as well",
     "correct settlement": "as well",

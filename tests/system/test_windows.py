@@ -55,6 +55,7 @@ REFUSED_BY_THE_NODE = {
     "correct settlement": (("ACME", "--price", "1", "--reason", "typo"), "contract"),
     "dividend": (("GOLD", "1", "USD", "--from", "alice", "--reference", "q1"), "GOLD"),
     "question add": (("RACE", "--title", "Who?", "--answer", "ANN", "--quote-asset", "USD"), "answers"),
+    "question edit": (("RACE", "--title", "Who?"), "question"),
     "question settle": (("RACE", "--void"), "question"),
     "fix end": (("alice", "RAFTBOOK"), "session"),
     "fix reset": (("alice", "RAFTBOOK"), "session"),
