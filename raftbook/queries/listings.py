@@ -46,7 +46,9 @@ def chosen_questions(state: State, question: str | None, ended: int | None) -> C
     if question is not None:
         found = [question] if question in questions else []
         return Chosen(found, found)
-    current = dict.fromkeys(state.exchange.catalog.question_of(books[symbol].instrument) for symbol in current_symbols(state))
+    current = dict.fromkeys(
+        state.exchange.catalog.question_of(books[symbol].instrument) for symbol in current_symbols(state)
+    )
     return _with_ended(state, questions, [*filter(None, current)], ended)
 
 

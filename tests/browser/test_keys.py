@@ -12,7 +12,7 @@ import msgspec
 import pytest_asyncio
 from playwright.async_api import expect
 
-from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
+from raftbook.cluster.config.cluster import LimitsConfig, RankingConfig, SecurityConfig
 from raftbook.security.signing import ApiKey, derive_public_key, format_key
 from raftbook.vocabulary.commands import CreateKey
 from raftbook.vocabulary.types import Role
@@ -39,16 +39,19 @@ ACCOUNTS = {"operator": ("*",), "trader": ("alice",), "watcher": ("alice",), "vi
 
 
 @asynccontextmanager
-async def guarded_cluster(folder: Path, node_count: int) -> AsyncIterator[PreparedCluster]:
-    """It requires keys, and has markets with and without money."""
+async def guarded_cluster(
+    folder: Path, node_count: int, *, instruments: tuple = INSTRUMENTS, ranking: bool = False
+) -> AsyncIterator[PreparedCluster]:
+    """It requires keys. By default, it has markets with and without money."""
     keys = tuple(
         CreateKey(key.key_id, name, key.role, ACCOUNTS[name], derive_public_key(key.secret))
         for name, key in KEYS.items()
     )
     limits = LimitsConfig(storage_reserve_bytes=1 << 20)
-    market = {"assets": ASSETS, "instruments": INSTRUMENTS}
+    market = {"assets": ASSETS, "instruments": instruments}
     with PreparedCluster(folder, node_count=node_count, limits=limits, **market) as cluster:
         cluster.config = msgspec.structs.replace(cluster.config, security=SecurityConfig(require_keys=True), keys=keys)
+        cluster.config = msgspec.structs.replace(cluster.config, ranking=RankingConfig(enabled=ranking))
         cluster.read_key = format_key(KEYS["watcher"])
         await cluster.start_and_elect()
         yield cluster

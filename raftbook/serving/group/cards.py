@@ -16,6 +16,7 @@ FIRST_LINES: Final = '<!doctype html>\n<meta name="generator" content="raftbook 
 """They show that a file may be replaced."""
 
 _HEAD: Final = """\
+<html lang="en">
 <meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
 <title>raftbook: cards</title>

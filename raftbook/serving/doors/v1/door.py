@@ -46,7 +46,16 @@ from raftbook.serving.doors.v1.venue.needs import CONDITION_PATH, NeedHandlers
 from raftbook.serving.server.entrance import Door
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 
-OPEN_PATHS: Final = ("/", "/admin", "/ranking", "/assets/{name:path}", "/docs", "/docs/{name:path}", "/v1/stream")
+OPEN_PATHS: Final = (
+    "/",
+    "/admin",
+    "/questions",
+    "/ranking",
+    "/assets/{name:path}",
+    "/docs",
+    "/docs/{name:path}",
+    "/v1/stream",
+)
 """Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
 
 Metrics = Callable[[], Iterable[Metric]]

@@ -70,6 +70,7 @@ def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
     return [
         *_routes("/", "/assets", "web", policy),
         _page_route("/admin", load_assets()["admin.html"], policy),
+        _page_route("/questions", load_assets()["questions/questions.html"], policy),
         _page_route("/ranking", load_assets()["group/ranking.html"], policy),
         *_routes("/docs", "/docs", "reference_page", lambda _: _REFERENCE_POLICY),
     ]

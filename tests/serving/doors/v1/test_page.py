@@ -29,7 +29,9 @@ def own_origin(service: NodeService) -> str:
 # --- Files -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("path", "script"), [("/", "main.js"), ("/admin", "admin/main.js")])
+@pytest.mark.parametrize(
+    ("path", "script"), [("/", "main.js"), ("/admin", "admin/main.js"), ("/questions", "questions/main.js")]
+)
 async def test_the_page_names_only_files_that_are_there(http: httpx.AsyncClient, path: str, script: str):
     page = await http.get(path)
     assert page.status_code == 200

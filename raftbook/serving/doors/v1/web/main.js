@@ -1,6 +1,7 @@
 // Puts the page together: the chosen market and account, the feeds, and the panels that show them.
 
 import { showAbout } from "./frame/about.js";
+import { ACCOUNT, recentAccounts, rememberAccount } from "./frame/accounts.js";
 import { AnswerList } from "./market/answers.js";
 import { Api, Refused } from "./connection/api.js";
 import { BalancesView } from "./trading/balances_view.js";
@@ -20,7 +21,7 @@ import { Instrument } from "./market/instrument.js";
 import { showConfirmed } from "./frame/instance.js";
 import { startKeyDialog } from "./frame/key_dialog.js";
 import { Ladder } from "./market/ladder.js";
-import { takeLink } from "./frame/link.js";
+import { fieldsOfLink, takeLink } from "./frame/link.js";
 import { MarketList } from "./market/markets.js";
 import { NodeList, nameOf } from "./connection/nodes.js";
 import { asNo, describe, Ticket } from "./trading/order_entry.js";
@@ -43,13 +44,13 @@ const BOOK_INTERVAL_MS = 100;
 const INSTRUMENTS_INTERVAL_MS = 15_000;
 /** Fills and orders of the past. */
 const PAST_SHOWN = 200;
-const ACCOUNT = /^[A-Za-z0-9._:-]{1,36}$/;
-const ACCOUNTS_KEPT = 8;
 /** Longer prices need wider columns. */
 const USUAL_PRICE_LENGTH = 10;
 
 const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage, localStorage);
+/** The card that led here, until the page knows whether it is the right one for this venue. */
+let card = fieldsOfLink(location.hash);
 const linkedAccount = takeLink(credentials);
 const api = new Api(nodes, credentials);
 const stream = new Stream(nodes, credentials, api, useAccountsOfKey);
@@ -118,7 +119,21 @@ const startedTabs = startTabs();
 
 // --- Instruments -------------------------------------------------------------------------------------------------------
 
+/** In a venue that has only questions, a card leads to their page. Some of them may ask for a number. */
+async function followCard() {
+  let { document } = await api.get("/v1/instruments");
+  if (document.length === 0) ({ document } = await api.getSome("/v1/instruments", { ended: 10 }));
+  if (card === null || document.length === 0) return;
+  const all = document.map((each) => new Instrument(each));
+  if (all.every(({ isContract }) => isContract) && all.some(({ isQuestion }) => isQuestion)) {
+    location.replace(`/questions#${card}`);
+    await new Promise(() => {}); // Showing a market would change the address again.
+  }
+  card = null;
+}
+
 async function loadInstruments() {
+  if (card !== null) await followCard();
   const { document } = await api.get("/v1/instruments");
   const asked = decodeURIComponent(location.hash.slice(1));
   if (instrument === null && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
@@ -344,6 +359,7 @@ function showAccount(chosen) {
   account = chosen;
   byId("account").value = chosen;
   rememberAccount(chosen);
+  offerAccounts(recentAccounts());
   if (ordersFeed !== null) stream.unsubscribe(ordersFeed);
   own = new OwnOrders(chosen, { addDecimals, onFill: tellFill, onEnd: tellEnd });
   ordersView.show(own);
@@ -354,6 +370,7 @@ function showAccount(chosen) {
     const update = /** @type {OrdersMessage} */ (message);
     const adjustments = update.type === "update" ? (update.adjustments ?? []) : [];
     if (message.type === "snapshot" || adjustments.length > 0) loadLedger(shown, chosen, message.sequence);
+    if (message.type === "snapshot" || adjustments.length > 0) loadPayouts(message.sequence);
     if (adjustments.length > 0) tellAdjustment(adjustments[0]);
     ordersChanged();
   };
@@ -388,6 +405,13 @@ async function loadLedger(shown, of, index) {
   for (const { cause, trade_id: tradeId, explanation } of answer.document) if (cause === "trade_correction") shown.markCorrected(known(tradeId), explanation);
   balancesView.showLedger(answer.document);
   ordersChanged();
+}
+
+/** @param {number} index */
+async function loadPayouts(index) {
+  const asked = account;
+  const answer = await api.get(`/v1/settlements?account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${index}`).catch(showProblem);
+  if (answer !== undefined && asked === account) balancesView.showPayouts(answer.document);
 }
 
 /** @param {ApiEvent} event The first that an entry has for the account. */
@@ -429,7 +453,11 @@ function followBalances(chosen) {
 function followPositions() {
   if (positionsFeed !== null || ![...instruments.values()].some(({ isContract }) => isContract)) return;
   const shown = positions;
+  /** @type {V1.Position[] | null} */
+  let before = null;
   const changed = () => {
+    if (shown.position !== null && (before?.some(({ symbol }) => shown.of(symbol) === undefined) ?? true)) loadPayouts(shown.position);
+    before = shown.all;
     aboutChanged();
     balancesView.render();
     ticket.renderMarket();
@@ -494,20 +522,9 @@ async function confirmCancelAll() {
   if (await isConfirmed({ title: "Cancel all open orders?", text, yes: "Cancel all", no: "Keep them" })) commands.cancelAll(null);
 }
 
-/** @param {string} name */
-function rememberAccount(name) {
-  const known = [name, ...recentAccounts().filter((other) => other !== name)].slice(0, ACCOUNTS_KEPT);
-  localStorage.setItem("raftbook.accounts", known.join(" "));
-  offerAccounts(known);
-}
-
 /** @param {string[]} names */
 function offerAccounts(names) {
   byId("accounts").replaceChildren(...names.map((each) => element("option", { value: each })));
-}
-
-function recentAccounts() {
-  return (localStorage.getItem("raftbook.accounts") ?? "").split(" ").filter((name) => ACCOUNT.test(name));
 }
 
 // --- Banner and connection ---------------------------------------------------------------------------------------------
@@ -559,8 +576,10 @@ function showProblem(error) {
 }
 
 const KEY = { role: "trade", advice: "If this exchange requires a key, paste it here. The secret of a key that can trade never leaves your browser." };
-const openKeyDialog = startKeyDialog(credentials, KEY, () => {
+const openKeyDialog = startKeyDialog(credentials, KEY, (linked) => {
+  card = null;
   stream.reconnect();
+  if (linked !== null) showAccount(linked);
   loadInstruments().catch(showProblem);
   if (instrument !== null) chart.show(instrument);
   ticket.setReadOnly(credentials.key?.role === "read");

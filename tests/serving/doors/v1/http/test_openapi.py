@@ -27,7 +27,16 @@ from tests.support.memory_node import MemoryNode
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.sample_orders import bracket
 
-FILES_AND_STREAM = {"/", "/admin", "/ranking", "/assets/{name:path}", "/v1/stream", "/docs", "/docs/{name:path}"}
+FILES_AND_STREAM = {
+    "/",
+    "/admin",
+    "/questions",
+    "/ranking",
+    "/assets/{name:path}",
+    "/v1/stream",
+    "/docs",
+    "/docs/{name:path}",
+}
 """What is no operation: the pages, and the WebSocket."""
 
 

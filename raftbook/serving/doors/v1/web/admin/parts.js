@@ -99,7 +99,7 @@ export class Table {
     const titles = columns.map(({ title, isNumber }) => element("th", { scope: "col", class: isNumber && "number" }, title));
     if (actions !== null) titles.push(element("th", { scope: "col" }, element("span", { class: "hidden" }, "Actions")));
     const table = element("table", { class: actions !== null && "with-deeds" }, element("thead", {}, element("tr", {}, ...titles)), this.#body);
-    this.node = element("div", { class: "table-body" }, table, this.#note);
+    this.node = element("div", { class: "table-body", tabindex: 0 }, table, this.#note);
   }
 
   /** @param {Item[]} items */

@@ -77,3 +77,19 @@ export function everyFrame(render) {
     });
   };
 }
+
+/**
+ * Makes the children of `parent` equal to `wanted`, which must have no listeners. It keeps each element whose attributes are
+ * the same, so the focus and a tap in progress survive.
+ * @param {Node} parent @param {Node[]} wanted
+ */
+export function patch(parent, wanted) {
+  const present = [...parent.childNodes];
+  for (const surplus of present.slice(wanted.length)) surplus.remove();
+  for (const [place, node] of wanted.entries()) {
+    const old = present.at(place);
+    if (old === undefined) parent.appendChild(node);
+    else if (!old.cloneNode().isEqualNode(node.cloneNode())) old.replaceWith(node);
+    else if (!old.isEqualNode(node)) patch(old, [...node.childNodes]);
+  }
+}

@@ -1,6 +1,6 @@
 // The theme's colors for a canvas, which cannot use CSS variables.
 
-const NAMES = ["text", "text-soft", "text-faint", "line", "line-strong", "surface", "buy", "sell", "buy-bar", "sell-bar", "accent"];
+const NAMES = ["text", "text-soft", "text-faint", "line", "line-strong", "surface", "buy", "sell", "buy-bar", "sell-bar", "accent", "amber"];
 
 /** {name: "rgb(…)"} as the theme has them now. */
 export function palette() {

@@ -20,6 +20,7 @@ export function showAbout(instrument, book, positions) {
     step: step === null || status === "ended" ? "" : `${stepInWords(step, status)} ${showCountdown(step.time, clusterClock.now())}`,
   };
   for (const [name, text] of Object.entries(texts)) setText(byId(`about-${name}`), text);
+  Object.assign(byId("about-plain"), { hidden: !instrument.isQuestion, hash: encodeURIComponent(instrument.symbol) });
   byId("about").hidden = Object.values(texts).every((text) => text === "");
 }
 

@@ -1,7 +1,8 @@
-// The dialog to enter an API key, or to remove it.
+// The dialog to enter an API key or the link of a card, or to remove the key.
 
 import { byId, element, setText } from "../basics/dom.js";
 import { parseKey } from "../connection/signing.js";
+import { fieldsOfLink } from "./link.js";
 
 /** @type {Record<string, string>} */
 const ROLE_WORDS = {
@@ -11,9 +12,10 @@ const ROLE_WORDS = {
 };
 
 /**
- * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed()` is called after each change.
+ * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed` is called after each change,
+ * with the account of a card, or null.
  * Returns a function that opens the dialog and shows a reason.
- * @param {Credentials} credentials @param {{role: string, advice: string}} usual @param {() => void} changed
+ * @param {Credentials} credentials @param {{role: string, advice: string}} usual @param {(account: string | null) => void} changed
  */
 export function startKeyDialog(credentials, { role, advice }, changed) {
   const input = element("input", { id: "key-text", type: "password", placeholder: `rb_${role}_…`, autocomplete: "off", spellcheck: "false", "aria-describedby": "key-error" });
@@ -26,7 +28,7 @@ export function startKeyDialog(credentials, { role, advice }, changed) {
     { method: "dialog" },
     element("h2", { id: "key-title" }, "API key"),
     element("p", {}, `${advice} The page forgets the key when you close this tab.`),
-    element("label", { for: "key-text" }, "Key"),
+    element("label", { for: "key-text" }, "Key, or the link of your card"),
     input,
     error,
     inUse,
@@ -47,22 +49,23 @@ export function startKeyDialog(credentials, { role, advice }, changed) {
     dialog.showModal();
   };
   form.addEventListener("submit", (event) => {
-    const key = parseKey(input.value);
-    if (key === null) {
+    const card = fieldsOfLink(input.value);
+    const key = parseKey(card?.get("key") ?? input.value);
+    if (key === null && (card === null || card.has("key"))) {
       event.preventDefault();
-      setText(error, "This is not an API key. A key starts with rb_trade_, rb_read_ or rb_admin_. Paste all of it.");
+      setText(error, "This is not an API key. A key starts with rb_trade_, rb_read_ or rb_admin_. Paste all of it, or the whole link of your card.");
       input.focus();
       return;
     }
     credentials.use(key);
     showKey();
-    changed();
+    changed(card?.get("account") ?? null);
   });
   forget.addEventListener("click", () => {
     credentials.use(null);
     dialog.close();
     showKey();
-    changed();
+    changed(null);
   });
   byId("open-key").addEventListener("click", () => open());
   cancel.addEventListener("click", () => dialog.close());

@@ -4,9 +4,14 @@ import { known } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { parseKey } from "../connection/signing.js";
 
-function fieldsOfLink() {
-  const fields = new URLSearchParams(location.hash.slice(1));
-  return location.hash.includes("=") && (fields.has("key") || fields.has("account")) ? fields : null;
+/**
+ * The fields of a card's link, or null for any other text.
+ * @param {string} link
+ */
+export function fieldsOfLink(link) {
+  const fragment = link.replace(/\s/g, "").split("#")[1] ?? "";
+  const fields = new URLSearchParams(fragment);
+  return fragment.includes("=") && (fields.has("key") || fields.has("account")) ? fields : null;
 }
 
 /**
@@ -15,8 +20,8 @@ function fieldsOfLink() {
  */
 export function takeLink(credentials) {
   // A link that is opened in this tab changes only the fragment.
-  addEventListener("hashchange", () => fieldsOfLink() !== null && location.reload());
-  const fields = fieldsOfLink();
+  addEventListener("hashchange", () => fieldsOfLink(location.hash) !== null && location.reload());
+  const fields = fieldsOfLink(location.hash);
   if (fields === null) return null;
   history.replaceState(null, "", location.pathname + location.search);
   if (fields.has("key")) {

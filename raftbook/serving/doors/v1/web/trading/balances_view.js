@@ -1,8 +1,8 @@
-// The table of balances, the account's total value, and its corrections and dividends. The node works out the values.
+// The table of balances, the account's total value, and its payouts, corrections and dividends. The node works out the values.
 
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
-import { shorter } from "./funds.js";
+import { finalPayout, shorter } from "./funds.js";
 import { grouped, showTime } from "../basics/format.js";
 
 const VALUES_INTERVAL_MS = 2_000;
@@ -54,7 +54,20 @@ export class BalancesView {
     this.#balances = balances;
     this.#positions = positions;
     this.showLedger([]); // That of another account.
+    this.showPayouts([]);
     this.render();
+  }
+
+  /** @param {V1.PositionSettled[]} settlements The latest first. */
+  showPayouts(settlements) {
+    const rows = settlements.map((settled) => {
+      const { result, isCorrected, payout, profit } = finalPayout(settled);
+      const amounts = [payout, profit].map((text) => element("td", { class: "number" }, `${shorter(grouped(text))} ${settled.asset}`));
+      return element("tr", {}, element("td", {}, `${settled.symbol} at ${grouped(result)}${isCorrected ? " (corrected)" : ""}`), ...amounts);
+    });
+    byId("payout-rows").replaceChildren(...rows);
+    byId("payouts").hidden = rows.length === 0;
+    if (rows.length > 0) byId("tab-balances").hidden = false;
   }
 
   /** @param {V1.LedgerLine[]} lines The latest first. */

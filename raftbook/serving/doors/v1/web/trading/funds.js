@@ -169,6 +169,18 @@ function rescaled(units, from, to) {
 }
 
 /**
+ * What a settled position has brought, after any correction of the result. `payout` and `profit` are decimal texts.
+ * @param {V1.PositionSettled} settled
+ */
+export function finalPayout({ quantity, price, corrected_price: result = price, amount, profit }) {
+  const [ofQuantity, ofPrice, ofAsset] = [quantity, price, amount].map((text) => text.split(".")[1]?.length ?? 0);
+  const change = rescaled(unitsOf(quantity, ofQuantity) * (unitsOf(result, ofPrice) - unitsOf(price, ofPrice)), ofQuantity + ofPrice, ofAsset);
+  /** @param {string} text */
+  const corrected = (text) => formatUnits(unitsOf(text, ofAsset) + change, ofAsset);
+  return { result, isCorrected: result !== price, payout: corrected(amount), profit: corrected(profit) };
+}
+
+/**
  * An amount for people, without the zeros beyond two decimals: 1,500.25 USDT.
  * @param {bigint} units @param {Asset} asset
  */

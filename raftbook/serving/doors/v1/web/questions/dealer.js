@@ -1,0 +1,114 @@
+// Carries out a bet or a sale, never for more than was shown, and finds out what became of it.
+
+import { known } from "../basics/checks.js";
+import { clusterClock } from "../basics/cluster_clock.js";
+import { unitsOf } from "../basics/format.js";
+import { Refused } from "../connection/api.js";
+import { LIFETIME_MS, NotTaken } from "../connection/delivery.js";
+import { REQUOTE_MS } from "./board.js";
+import { offerOf, sum } from "./odds.js";
+
+/** @import { Offer, Step, Terms } from "./odds.js" */
+/** An `order` waits in the book. @typedef {{kind: "bet" | "sale" | "order", contract: import("./board.js").Contract, terms: Terms, offer: Offer}} Deal */
+/**
+ * Without `isExact`, a report was lost, and `cost` has the highest possible fee. `reason` is a code that says why something is missing.
+ * @typedef {{quantity: bigint, cost: bigint, payout: bigint, isExact: boolean, waits: boolean, metOwn: boolean, reason?: string, detail?: string}} Done
+ */
+
+const MOST_ROUNDS = 4;
+
+/** @param {number} ms */
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+export class Dealer {
+  #api;
+  #stream;
+
+  /** @param {Api} api @param {Stream} stream */
+  constructor(api, stream) {
+    this.#api = api;
+    this.#stream = stream;
+  }
+
+  /**
+   * Returns only when the outcome is certain. `inDoubt()` is called if that takes long.
+   * @param {Deal} deal @param {import("./wallet.js").Wallet} wallet @param {() => void} inDoubt @returns {Promise<Done>}
+   */
+  async carryOut({ kind, contract, terms: { side, instrument }, offer }, wallet, inDoubt) {
+    /** @type {Done} */
+    const done = { quantity: 0n, cost: 0n, payout: 0n, isExact: true, waits: false, metOwn: false };
+    // The fees may have changed, or another device may have sold the bet.
+    const now = await Promise.all([this.#api.get(`/v1/positions?account=${encodeURIComponent(wallet.account)}&consistency=linearizable`), wallet.loadTerms()]).catch(() => null);
+    if (now === null) return { ...done, reason: "not_sent" };
+    const held = unitsOf(now[0].document.find(({ symbol }) => symbol === instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
+    const against = side === "buy" ? -held : held;
+    if (kind === "sale" ? against < offer.quantity : against > 0n) return { ...done, reason: "bet_changed" };
+    const terms = wallet.terms(contract, side);
+    if (terms === null) return { ...done, reason: "instrument_ended" };
+    const waits = kind === "order";
+    let [rounds, end] = [0, performance.now() + REQUOTE_MS];
+    while (rounds < MOST_ROUNDS && performance.now() < end) {
+      const quantity = offer.quantity - done.quantity;
+      const rest = offerOf(terms, waits ? offer.steps : wallet.ofOthers(terms, contract.liveLevels(side)), { quantity, money: offer.cost - done.cost, waits });
+      if (rest.quantity === quantity) {
+        await Promise.all(rest.steps.map((step) => this.#enter(wallet.account, terms, step, waits, done, inDoubt)));
+        if (waits || done.quantity === offer.quantity || done.reason !== undefined) break;
+        rounds += 1;
+        end += REQUOTE_MS / MOST_ROUNDS;
+      }
+      await pause(200);
+    }
+    return done;
+  }
+
+  /**
+   * Enters one order, and adds its outcome to `done`.
+   * @param {string} account @param {Terms} terms @param {Step} step @param {boolean} waits @param {Done} done @param {() => void} inDoubt
+   */
+  async #enter(account, { instrument, costs, side }, [price, quantity], waits, done, inDoubt) {
+    const id = `bet-${crypto.getRandomValues(new BigUint64Array(1))[0].toString(16)}`;
+    const named = { account, client_order_id: id, symbol: instrument.symbol, side, price: instrument.price(price), quantity: instrument.quantity(quantity) };
+    const sending = this.#stream.submit({ op: "new", ...named, time_in_force: waits ? "gtc" : "ioc", self_trade_prevention: "cancel_oldest" });
+    const expiredAtMs = clusterClock.now() + LIFETIME_MS + 1;
+    /** @type {{order?: V1.Order | null, events?: ApiEvent[], reason?: string, detail?: string}} */
+    const { order, events = [], reason, detail } = await sending.then(
+      ({ report }) => (report.status === "rejected" ? { reason: report.reason, detail: report.detail } : { order: report.order, events: report.events }),
+      (error) => {
+        if (error instanceof NotTaken && error.code !== "outcome_unknown") return { reason: error.code, detail: error.message };
+        inDoubt();
+        return this.#findOut(named, expiredAtMs);
+      },
+    );
+    if (reason !== undefined) {
+      Object.assign(done, { reason, detail });
+      return;
+    }
+    const { order_id: orderId, filled_quantity: filledText, notional, status } = known(order);
+    const filled = unitsOf(filledText, instrument.quantityDecimals);
+    const { stake, fee: mostFee, payout } = costs.stakes(side, unitsOf(notional, instrument.priceDecimals + instrument.quantityDecimals), filled, !waits);
+    const trades = events.filter((event) => event.event === "trade").filter((trade) => trade.taker_order_id === orderId);
+    const hasAll = sum(trades.map((trade) => unitsOf(trade.quantity, instrument.quantityDecimals))) === filled;
+    done.quantity += filled;
+    done.cost += stake + (hasAll ? sum(trades.map((trade) => unitsOf(trade.taker_fee ?? "0", costs.quote.decimals))) : mostFee);
+    done.payout += payout;
+    done.isExact &&= hasAll || mostFee === 0n;
+    done.waits ||= status === "open";
+    done.metOwn ||= events.some((event) => event.event === "order_canceled" && event.reason === "self_trade");
+  }
+
+  /**
+   * Asks for an order until the exchange answers. An order that is missing after its time limit can never be executed.
+   * @param {{account: string, client_order_id: string, symbol: string}} order @param {number} expiredAtMs
+   */
+  async #findOut({ account, client_order_id: id, symbol }, expiredAtMs) {
+    for (;;) {
+      try {
+        const { timestamp, log_index: index } = (await this.#api.get(`/v1/tickers?symbol=${encodeURIComponent(symbol)}&consistency=linearizable`)).document;
+        if (timestamp / 1e6 > expiredAtMs) return { order: (await this.#api.get(`/v1/orders/by-client-id/${encodeURIComponent(account)}/${id}?at_least=${index}`)).document };
+      } catch (error) {
+        if (error instanceof Refused && error.code === "unknown_order") return { reason: "not_sent" };
+      }
+      await pause(2_000);
+    }
+  }
+}

@@ -1,0 +1,179 @@
+// The page for people who are no traders: /questions lists, /questions#NAME shows one question, and /questions#/mine one's bets.
+
+import { allOf, byId, everyFrame, patch, setText } from "../basics/dom.js";
+import { inWords, keyProblem } from "../basics/reasons.js";
+import { Api, Refused } from "../connection/api.js";
+import { NodeList } from "../connection/nodes.js";
+import { Credentials } from "../connection/signing.js";
+import { Stream } from "../connection/stream.js";
+import { ACCOUNT, recentAccounts, rememberAccount } from "../frame/accounts.js";
+import { startKeyDialog } from "../frame/key_dialog.js";
+import { takeLink } from "../frame/link.js";
+import { startTheme } from "../frame/theme.js";
+import { Board } from "./board.js";
+import { Dealer } from "./dealer.js";
+import { Sheet, Shown } from "./sheet.js";
+import { Trend } from "./trend.js";
+import { fundsOf, listView, mineView, notice, rulesView, topicView } from "./views.js";
+import { RESULTS_AT_ONCE, Wallet } from "./wallet.js";
+
+const MINE = "/mine";
+/** The list is loaded this often while somebody uses the page. After IDLE_MS without that, it is loaded once in that time. */
+const INTERVAL_MS = 5_000;
+const IDLE_MS = 60_000;
+const KEY = { role: "trade", advice: "Scan the code on your card again, or paste its link here." };
+
+const nodes = new NodeList(location.origin);
+const credentials = new Credentials(sessionStorage, localStorage);
+const linkedAccount = takeLink(credentials);
+const api = new Api(nodes, credentials);
+const stream = new Stream(nodes, credentials, api, (accounts) => {
+  isAccountFixed = accounts.length === 1 && accounts[0] !== "*";
+  if (accounts.length > 0 && !accounts.includes("*") && !accounts.includes(wallet.account)) useAccount(accounts[0]);
+});
+const render = everyFrame(draw);
+const board = new Board(api, stream, changed);
+const sheet = new Sheet(board, new Dealer(api, stream), () => wallet);
+const trend = new Trend(api);
+
+/** @type {Wallet} */
+let wallet;
+let isAccountFixed = false;
+/** What the Sell buttons have shown, by symbol. @type {Map<string, Shown>} */
+let sales = new Map();
+/** The view and the wallet of the last complete load. @type {{name: string | null, wallet: Wallet | null}} */
+let loaded = { name: null, wallet: null };
+let [isLoading, isOutdated, problem] = [false, false, ""];
+let [loadedAt, usedAt] = [0, Date.now()];
+
+const isInUse = () => Date.now() - usedAt < IDLE_MS;
+/** Unlike decodeURIComponent, this takes a damaged link. */
+const viewName = () => new URLSearchParams(`name=${location.hash.replace(/^#(\/$)?/, "")}`).get("name") ?? "";
+
+/** @param {string | null} name */
+function useAccount(name) {
+  const account = name !== null && ACCOUNT.test(name) ? name : (recentAccounts()[0] ?? "default");
+  for (const feed of wallet?.feeds ?? []) stream.unsubscribe(feed);
+  wallet = new Wallet(account, api, stream, board, changed);
+  rememberAccount(account);
+  byId("who").elements.account.value = account;
+  changed(true);
+}
+
+function changed(needsLoad = false) {
+  isOutdated ||= needsLoad;
+  if (needsLoad) load();
+  render();
+}
+
+/** One load runs at a time. Unless something is outdated, it makes one request. */
+async function load() {
+  if (isLoading || document.hidden || stream.state.value.phase !== "live") return;
+  const [name, own, isWhole] = [viewName(), wallet, isOutdated || problem !== ""];
+  [isLoading, isOutdated] = [true, false];
+  try {
+    if (own !== loaded.wallet) nodes.learn((await api.get("/v1/cluster")).document.nodes);
+    const isNew = (await board.refresh(isInUse())) || own !== loaded.wallet || problem !== "";
+    render();
+    if (name !== "" && name !== MINE && (isNew || name !== loaded.name)) await board.load(name);
+    if (own.problem === null) await Promise.all([isNew && own.loadTerms(), (isNew || isWhole) && own.loadPast(name === MINE)]);
+    [loaded, problem] = [{ name, wallet: own }, ""];
+  } catch (error) {
+    problem = error instanceof Refused ? inWords(error.code, error.message) : "The exchange does not answer. What you see may be out of date.";
+  }
+  loadedAt = Date.now();
+  render();
+  setTimeout(() => {
+    isLoading = false;
+    if (isOutdated) load();
+  }, 250);
+}
+
+function draw() {
+  const name = viewName();
+  const topic = board.topic(name);
+  const symbols = topic?.choices.map(({ symbol }) => symbol) ?? [];
+  const held = wallet.positions.all.filter(({ symbol, quantity }) => /[1-9]/.test(quantity) && (name === MINE || symbols.includes(symbol))).map(({ symbol }) => symbol);
+  board.follow([sheet.contract?.instrument.symbol ?? "", ...held, ...symbols]);
+  sales = new Map(held.flatMap((symbol) => {
+    const contract = board.contracts.get(symbol);
+    const sale = contract && wallet.sale(contract);
+    return sale?.offer.quantity ? [[symbol, (sales.get(symbol) ?? new Shown()).add(sale)]] : [];
+  }));
+  const { phase, staleSince, reason } = stream.state.value;
+  let view = [notice(phase === "locked" ? KEY.advice : loaded.name === name ? "There is no such question." : "Loading …")];
+  if (topic !== null) view = topicView(topic, board, wallet);
+  else if (board.isLoaded && name === MINE) view = mineView(board, wallet);
+  else if (board.isLoaded && name === "") view = listView(board, byId("search").value.trim());
+  patch(byId("shown"), view);
+  patch(byId("rules"), topic === null ? [] : rulesView(topic));
+  byId("background").hidden = topic === null;
+  byId("search").hidden = name !== "";
+  byId("who").hidden = name !== MINE || isAccountFixed;
+  document.title = `${topic?.title ?? (name === MINE ? "My bets" : "Questions")} · raftbook`;
+  for (const link of allOf("nav a")) link.ariaCurrent = link.getAttribute("href") === `#${name || "/"}` ? "page" : null;
+  setText(byId("funds"), fundsOf(wallet));
+  setText(byId("trouble"), phase === "locked" ? keyProblem(reason, credentials.key) : phase === "moving" || staleSince !== null ? "Connecting again. What you see may be out of date." : problem);
+  const [seenAs, latest] = [`raftbook.result.${wallet.account}`, String(wallet.results?.[0]?.log_index ?? "")];
+  if (name === MINE && latest !== "") localStorage.setItem(seenAs, latest);
+  byId("news").hidden = latest === "" || localStorage.getItem(seenAs) === latest;
+  trend.show(topic);
+  sheet.render();
+}
+
+/** @param {V1.Order} order @returns {Promise<Parameters<Tell>>} */
+async function cancel({ account, order_id }) {
+  const report = (await stream.submit({ op: "cancel", account, order_id }).catch(() => null))?.report;
+  if (report === undefined) return ["wait", "No confirmation", "If the order is still listed when the page is connected, cancel it again."];
+  if (report.order?.status === "canceled") return ["good", "Order canceled", /[1-9]/.test(report.order.filled_quantity) ? "Somebody had taken a part of it. That part stays a bet." : "Its money is free again."];
+  return ["bad", "Not canceled", report.order?.status === "filled" ? "Somebody has taken it, so it is a bet now." : inWords(report.reason, report.detail)];
+}
+
+byId("shown").addEventListener("click", ({ target }) => {
+  const data = (target instanceof Element ? target.closest("button") : null)?.dataset ?? {};
+  const order = wallet.own.orders.get(Number(data.cancel));
+  const contract = board.contracts.get(data.bet ?? order?.symbol ?? "");
+  if (contract && order) sheet.run(contract, () => cancel(order));
+  else if (contract && data.side) sheet.open(contract, data.side);
+  else if (data.sell) sheet.carryOut(sales.get(data.sell)?.seen);
+  else if ("more" in data) wallet.resultsWanted += RESULTS_AT_ONCE;
+  changed("more" in data);
+});
+byId("search").addEventListener("input", render);
+byId("who").addEventListener("submit", (event) => {
+  event.preventDefault();
+  useAccount(byId("who").elements.account.value);
+});
+
+/** How far each view was scrolled. @type {Map<string, number>} */
+const scrolled = new Map();
+history.scrollRestoration = "manual";
+addEventListener("scroll", () => scrolled.set(viewName(), scrollY), { passive: true });
+addEventListener("hashchange", () => {
+  const top = scrolled.get(viewName()) ?? 0;
+  draw();
+  byId("shown").focus({ preventScroll: true });
+  scrollTo(0, top);
+  changed(true);
+});
+for (const kind of ["pointerdown", "keydown", "scroll", "visibilitychange"]) {
+  document.addEventListener(kind, () => {
+    usedAt = Date.now();
+  });
+}
+setInterval(() => Date.now() - loadedAt >= (isInUse() ? INTERVAL_MS : IDLE_MS) && load(), 1_000);
+
+const openKeyDialog = startKeyDialog(credentials, KEY, (account) => {
+  isAccountFixed = false;
+  stream.reconnect();
+  useAccount(account ?? wallet.account);
+});
+useAccount(linkedAccount);
+let before = stream.state.value;
+stream.state.subscribe((state) => {
+  if (state.phase === "locked") openKeyDialog(credentials.key === null ? "" : keyProblem(state.reason, credentials.key));
+  if (state.phase !== before.phase || state.staleSince !== before.staleSince) changed(true);
+  before = state;
+});
+startTheme(render);
+stream.start();

@@ -1,0 +1,239 @@
+// The sheet in which a person enters a bet, and learns what became of a bet, a sale or a cancel.
+
+import { allOf, byId, setText } from "../basics/dom.js";
+import { parseUnits } from "../basics/format.js";
+import { inWords } from "../basics/reasons.js";
+import { fits, readNumber } from "../basics/typed_numbers.js";
+import { showAmount } from "../trading/funds.js";
+import { offerOf } from "./odds.js";
+import { labelOf, money, stateOf } from "./views.js";
+
+/** @import { Board, Contract } from "./board.js" */
+/** @import { Deal, Dealer, Done } from "./dealer.js" */
+/** @import { Wallet } from "./wallet.js" */
+
+/** A person needs this long to notice a change. A tap within this time was meant for what was there before. */
+const NOTICE_MS = 600;
+const FINGER_PX = 24;
+/** @type {Record<string, string>} */
+const REASONS = {
+  moved: "The odds have changed. Look at the new ones, and try again.",
+  bet_changed: "Your bet on this question has changed meanwhile. Look at it, and try again.",
+  not_sent: "The exchange could not be reached. Try again in a moment.",
+  instrument_halted: "Betting is paused.",
+  instrument_closed: "Betting is paused.",
+  instrument_ended: "Betting has closed.",
+  insufficient_funds: "You do not have enough money. Waiting orders hold some of it.",
+  position_limit: "You have reached the most that one person may bet here. Waiting orders count too.",
+};
+
+/** The deals that a button has shown. */
+export class Shown {
+  /** @type {{deal: Deal, at: number}[]} */
+  #all = [];
+
+  /** @param {Deal} deal */
+  add(deal) {
+    this.#all = [...this.#recent(), { deal, at: performance.now() }];
+    return this;
+  }
+
+  /** The deal that the person had time to read. */
+  get seen() {
+    return this.#recent().at(0)?.deal;
+  }
+
+  #recent() {
+    return this.#all.slice(Math.max(0, this.#all.findLastIndex(({ at }) => performance.now() - at > NOTICE_MS)));
+  }
+}
+
+export class Sheet {
+  /** Its book must be followed. @type {Contract | null} */
+  contract = null;
+  #isBusy = false;
+  #toldAt = Number.NEGATIVE_INFINITY;
+  #shown = new Shown();
+  #dialog = byId("sheet");
+  #form = byId("bet");
+  #board;
+  #dealer;
+  #wallet;
+
+  /** @param {Board} board @param {Dealer} dealer @param {() => Wallet} wallet */
+  constructor(board, dealer, wallet) {
+    this.#board = board;
+    this.#dealer = dealer;
+    this.#wallet = wallet;
+    this.#form.addEventListener("input", () => this.#edit());
+    this.#form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.carryOut(this.#shown.seen);
+    });
+    for (const button of allOf("[data-amount]")) {
+      button.addEventListener("click", () => {
+        this.#form.elements.amount.value = button.dataset.amount ?? "";
+        this.#edit();
+      });
+    }
+    byId("bet-again").addEventListener("click", () => this.#edit());
+    this.#dialog.addEventListener("click", ({ target, detail }) => {
+      const closes = target === this.#dialog ? performance.now() - this.#toldAt > NOTICE_MS : target instanceof Element && target.closest("[data-close]") !== null;
+      if (closes && detail < 2) history.back();
+    });
+    this.#dialog.addEventListener("close", () => !this.#dialog.open && history.state === "sheet" && history.back());
+    addEventListener("popstate", () => {
+      this.#dialog.close();
+      if (history.state === "sheet") history.back();
+    });
+    if (history.state === "sheet") history.back();
+    // The second half of a double tap must not hit a button that has just come under the finger, and trade.
+    let last = { x: 0, y: 0, timeStamp: Number.NEGATIVE_INFINITY };
+    addEventListener("click", (event) => {
+      const isSecond = event.detail > 0 && event.timeStamp - last.timeStamp < NOTICE_MS && Math.hypot(event.x - last.x, event.y - last.y) < FINGER_PX;
+      last = event;
+      if (!isSecond || !(event.target instanceof Element) || event.target.closest("[data-sell], [data-cancel], #bet-send") === null) return;
+      event.preventDefault();
+      event.stopPropagation();
+    }, { capture: true });
+    addEventListener("beforeunload", (event) => this.#isBusy && event.preventDefault());
+  }
+
+  /** While a bet is under way, this shows that one instead. @param {Contract} contract @param {string} side */
+  open(contract, side) {
+    if (!this.#isBusy) {
+      this.#name(contract);
+      this.#form.reset();
+      this.#form.elements.side.value = side;
+      this.#edit();
+    }
+    this.#raise();
+    this.#form.elements.amount.focus();
+  }
+
+  /** @param {Contract} contract */
+  #name(contract) {
+    this.contract = contract;
+    const [title, answer] = labelOf(this.#board, contract.instrument.symbol);
+    setText(byId("sheet-title"), title);
+    setText(byId("sheet-answer"), answer);
+  }
+
+  #raise() {
+    this.#toldAt = performance.now();
+    if (this.#dialog.open) return;
+    history.pushState("sheet", "");
+    this.#dialog.showModal();
+  }
+
+  #edit() {
+    this.#form.hidden = false;
+    byId("told").hidden = true;
+    this.#shown = new Shown();
+    this.render();
+  }
+
+  render() {
+    if (this.contract === null || this.#form.hidden) return;
+    const side = this.#form.elements.side.value === "buy" ? "buy" : "sell";
+    const word = side === "buy" ? "Yes" : "No";
+    const { deal, note, waits = false } = this.#propose(this.contract, side, this.#wallet());
+    this.#shown = deal === undefined ? new Shown() : this.#shown.add(deal);
+    let [summary, action] = ["", waits ? "Leave an order" : `Bet on ${word}`];
+    if (deal !== undefined) {
+      const { offer, terms: { costs: { quote } } } = deal;
+      if (deal.kind === "sale") action = `Sell it for ${showAmount(offer.payout - offer.cost, quote)}`;
+      else summary = `Stake ${money(offer.cost, quote)}, get ${money(offer.payout, quote)} if ${word}`;
+    }
+    this.#form.dataset.side = side;
+    byId("bet-waits").hidden = !waits;
+    byId("bet-send").disabled = deal === undefined;
+    for (const [name, text] of Object.entries({ summary, note, word, send: action, asset: this.contract.instrument.quoteAsset ?? "" })) setText(byId(`bet-${name}`), text);
+  }
+
+  /** @param {Contract} contract @param {Side} side @param {Wallet} wallet @returns {{deal?: Deal, note: string, waits?: boolean}} */
+  #propose(contract, side, wallet) {
+    if (contract.status !== "trading") return { note: `${stateOf(contract)}.` };
+    const terms = wallet.terms(contract, side);
+    if (terms === null || contract.levels === null) return { note: wallet.problem ?? "Loading …" };
+    const { instrument, costs: { quote } } = terms;
+    if (wallet.held(instrument) * (side === "buy" ? 1n : -1n) < 0n) {
+      const sale = wallet.sale(contract);
+      const note = `You have a bet on ${side === "buy" ? "No" : "Yes"}. Sell it before you change sides.`;
+      return sale?.offer.quantity ? { deal: sale, note } : { note: `${note} Nobody buys it right now.` };
+    }
+    let levels = wallet.ofOthers(terms, contract.levels[side]);
+    const all = offerOf(terms, levels, {});
+    const waits = all.quantity === 0n;
+    const [free, room] = [wallet.balances.free(quote), wallet.room(terms)];
+    const have = free < 0n ? `You owe ${showAmount(-free, quote)}, so you cannot bet.` : `You have ${showAmount(free, quote)}.`;
+    const typed = this.#form.elements.amount.value.trim();
+    if (typed === "" || free < 0n) return { waits, note: have };
+    const { number, units, doubt } = readNumber(typed);
+    const amount = units.every((unit) => fits(unit, quote.name)) ? parseUnits(number ?? "", quote.decimals) : null;
+    if (amount === null) return { waits, note: doubt === null ? `Enter an amount in ${quote.name}, such as 10.` : `Write ${doubt.join(" or ")}.` };
+    if (amount > free) return { waits, note: `That is too much. ${have}` };
+    if (room !== undefined && room < instrument.lot) return { waits, note: REASONS.position_limit };
+    if (waits) {
+      const percent = parseUnits(this.#form.elements.chance.value.replace("%", ""), 0) ?? 0n;
+      const stake = ((percent * instrument.width) / 100n / instrument.tick) * instrument.tick;
+      if (stake === 0n || percent > 99n) return { waits, note: "Enter a chance from 1 to 99." };
+      levels = [[side === "buy" ? stake : instrument.width - stake, 2n ** 62n]];
+    }
+    const offer = offerOf(terms, levels, { money: amount, quantity: room, waits });
+    if (offer.quantity === 0n) return { waits, note: "That is too little for a bet here." };
+    const limit = offer.quantity === room ? "One person may not bet more here." : offer.quantity === all.quantity ? "Others offer no more right now." : "The stake is rounded down.";
+    const notes = ["If you are wrong, you get nothing.", offer.fee > 0n && `The stake includes a fee of ${money(offer.fee, quote)}.`, offer.cost < amount && `${limit} You keep the other ${money(amount - offer.cost, quote)}.`];
+    return { waits, note: notes.filter(Boolean).join(" "), deal: { kind: waits ? "order" : "bet", contract, terms, offer } };
+  }
+
+  /** @param {Deal | undefined} deal */
+  async carryOut(deal) {
+    if (deal === undefined) return;
+    const isFromForm = this.#dialog.open;
+    const inDoubt = () => this.#tell("wait", "We do not know yet", "The connection broke, and this may have gone through. Do not repeat it. The answer appears here as soon as the exchange is back.");
+    await this.run(deal.contract, async () => {
+      const done = await this.#dealer.carryOut(deal, this.#wallet(), inDoubt);
+      byId("bet-again").hidden = !isFromForm || (deal.kind !== "sale" && (done.waits || done.quantity > 0n));
+      return outcomeOf(deal, done);
+    });
+  }
+
+  /** Does one thing at a time, and tells its outcome. @param {Contract} contract @param {() => Promise<Parameters<Tell>>} work */
+  async run(contract, work) {
+    if (this.#isBusy) return this.#raise();
+    this.#isBusy = true;
+    this.#shown = new Shown();
+    this.#name(contract);
+    byId("bet-again").hidden = true;
+    this.#tell("wait", "One moment …", "");
+    const told = await work();
+    this.#isBusy = false;
+    this.#tell(...told);
+  }
+
+  /** @param {NoticeKind} kind @param {string} title @param {string} text */
+  #tell(kind, title, text) {
+    this.#form.hidden = true;
+    byId("told").hidden = false;
+    byId("told").dataset.kind = kind;
+    byId("told-done").disabled = this.#isBusy;
+    setText(byId("told-title"), title);
+    setText(byId("told-text"), text);
+    this.#raise();
+    byId("told").focus();
+  }
+}
+
+/** @param {Deal} deal @param {Done} done @returns {Parameters<Tell>} */
+function outcomeOf({ kind, offer, terms: { side, costs: { quote } } }, { quantity, cost, payout, isExact, waits, metOwn, reason = "moved", detail }) {
+  const why = REASONS[reason] ?? inWords(reason, detail);
+  const own = metOwn ? " Your waiting order on the other side was canceled." : "";
+  const traded = kind === "sale"
+    ? `You got ${isExact ? "" : "at least "}${showAmount(payout - cost, quote)}.`
+    : `You staked ${isExact ? "" : "at most "}${showAmount(cost, quote)}, and get ${showAmount(payout, quote)} if ${side === "buy" ? "Yes" : "No"}.`;
+  if (waits) return ["good", "Your order is waiting", `${quantity > 0n ? `${traded} The rest` : "It"} becomes a bet when somebody takes it. You can cancel it in My bets.${own}`];
+  if (quantity === 0n) return ["bad", kind === "sale" ? "Nothing was sold" : "Nothing was bet", why + own];
+  if (quantity < offer.quantity) return ["wait", kind === "sale" ? "Only a part was sold" : "Only a part was bet", `${traded} ${why}${own}`];
+  return ["good", kind === "sale" ? "Sold" : "Bet placed", traded + own];
+}

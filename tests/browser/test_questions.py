@@ -1,0 +1,276 @@
+"""The page for people who are no traders, on a phone, over a venue that has only questions."""
+
+from __future__ import annotations
+
+import json
+from contextlib import asynccontextmanager
+from decimal import Decimal
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import expect
+
+import raftbook
+from raftbook.security.signing import format_key
+from tests.browser.accessibility import violations
+from tests.browser.conftest import ASSETS, PATIENCE_MS, PHONE
+from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+from tests.browser.test_modules import run
+from tests.browser.test_venue import CONTRACT, TITLE, deposit, enter, open_with_key, order, press
+from tests.support.prepared_processes import PreparedCluster
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
+
+CARD = f"/#account=alice&key={format_key(KEYS['trader'])}"
+MONEY = [deposit(account, "1000", "start") for account in ("alice", "bob", "house")]
+
+
+@asynccontextmanager
+async def venue_of_questions(folder, node_count):
+    async with guarded_cluster(folder, node_count, instruments=(), ranking=True) as cluster:
+        enter(cluster.url("n1"), *MONEY)
+        yield cluster
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def url(tmp_path_factory):
+    async with venue_of_questions(tmp_path_factory.mktemp("questions"), 1) as cluster:
+        yield cluster.url("n1")
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def page(browser):
+    screen = {"width": PHONE[0], "height": PHONE[1]}
+    async with await browser.new_context(viewport=screen, has_touch=True, reduced_motion="reduce") as context:
+        context.set_default_timeout(PATIENCE_MS)
+        page, errors = await context.new_page(), []
+        page.on("pageerror", lambda error: errors.append(error.stack))
+        page.on("console", lambda said: "Policy" in said.text and errors.append(said.text))
+        yield page
+    assert errors == []
+
+
+def question(name, title=TITLE, **terms):
+    return {"op": "add_question", "question": name, "title": title, "quote_asset": "USD", **terms}
+
+
+def contract(symbol, **terms):
+    return {**CONTRACT, "symbol": symbol, "title": TITLE, "floor_price": "0", "cap_price": "1", **terms}
+
+
+def quotes(symbol):
+    levels = (("sell", "10", "0.40"), ("sell", "100", "0.60"), ("buy", "100", "0.36"))
+    return [order("house", side, quantity, symbol, price) for side, quantity, price in levels]
+
+
+def bet_of_alice(url, symbol):
+    """Her position and what she has paid, as the exchange has them."""
+    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
+        found = [each for each in client.positions(account="alice") if each["symbol"] == symbol]
+    return [(int(each["quantity"]), Decimal(each["paid"])) for each in found]
+
+
+async def offer(page, word, amount, summary):
+    await page.get_by_role("button", name=f"{word}: ").first.tap()
+    await page.keyboard.type(amount)
+    await expect(page.locator(".promise")).to_contain_text(summary)
+
+
+async def told(page, text):
+    await expect(page.locator("#told")).to_contain_text(text)
+    await press(page, "Done")
+    await expect(page.locator("#sheet")).to_be_hidden()
+
+
+class Wire:
+    """The page's WebSocket. It holds orders back until they are released, and can lose their reports."""
+
+    def __init__(self):
+        self.held, self.holds, self.loses_reports = [], True, False
+
+    def connect(self, route):
+        server = route.connect_to_server()
+
+        def send(message):
+            if self.holds and json.loads(message)["op"] == "new":
+                self.held.append(lambda: server.send(message))
+            else:
+                server.send(message)
+
+        route.on_message(send)
+        server.on_message(lambda text: None if self.loses_reports and '"report"' in text else route.send(text))
+
+    def release(self):
+        self.holds = False
+        for send in self.held:
+            send()
+
+
+async def test_from_a_card_to_a_bet_in_at_most_four_taps_and_back_in_one(url, page):
+    enter(url, contract("TAPS", taker_fee="10"), *quotes("TAPS"))
+    await page.add_init_script("addEventListener('pointerdown', () => sessionStorage.taps = ~~sessionStorage.taps + 1)")
+    await page.goto(url + CARD)
+    await page.wait_for_url("**/questions")
+    await page.get_by_role("button", name="Remember").tap()
+    await page.locator("[data-bet=TAPS][data-side=buy]").tap()
+    await page.keyboard.type("10,00")
+    await expect(page.locator("#bet-summary")).to_have_text("Stake 9.52, get 18.00 if Yes")
+    assert await violations(page) == []
+    await page.tap("#bet-send")
+    await page.evaluate("document.forms.bet.requestSubmit()")  # As a second tap would, if the button were still there.
+    await expect(page.locator("#told")).to_contain_text("You staked 9.52 USD, and get 18.00 USD if Yes")
+    assert int(await page.evaluate("sessionStorage.taps")) <= 4
+    assert await violations(page) == []
+    assert bet_of_alice(url, "TAPS") == [(18, Decimal("9.52"))]
+
+    await page.go_back()
+    await page.locator("[data-bet=TAPS][data-side=sell]").tap()
+    await expect(page.locator("#bet-note")).to_contain_text("You have a bet on Yes")
+    await press(page, "Close")
+    await page.get_by_role("link", name="My bets").tap()
+    await expect(page.locator("#shown")).to_contain_text("of 3")
+    await page.get_by_role("button", name="Sell now for 5.832 USD").dblclick()
+    await told(page, "You got 5.832 USD")
+    assert bet_of_alice(url, "TAPS") == [(0, Decimal("3.688"))]
+    await page.go_back()
+    await expect(page.locator("#search")).to_be_visible()
+
+
+@pytest.mark.long
+async def test_answers_rules_a_waiting_order_and_a_corrected_win(url, page):
+    symbols = ["CITY-NEW_YORK", "CITY-Rome", "CITY-Oslo"]
+    asked = question("CITY", answers=["New York", "Rome", "Oslo"], rules=TITLE, max_position="30")
+    enter(url, asked, *(order("house", "sell", "30", symbol, "0.40") for symbol in symbols))
+    enter(url, {"op": "edit_question", "question": "CITY", "rules": f"{TITLE}!"})
+    await page.goto(f"{url}/questions")
+    await use_key(page, url + CARD)
+    await page.fill("#search", "york")
+    await expect(page.locator(".choice > b")).to_have_text(["34%", "33%", "33%"])
+    assert await violations(page) == []
+    await page.get_by_role("link", name=TITLE).tap()
+    await expect(page.locator("#rules")).to_contain_text(f"{TITLE}!The wording was edited")
+
+    await offer(page, "No", "5", "Stake 5.00, get 10.00 if No")
+    await press(page, "Leave an order")
+    await told(page, "Your order is waiting")
+    await press(page, "Cancel the order")
+    await told(page, "Order canceled")
+    await offer(page, "Yes", "5000", "That is too much")
+    await page.fill("#bet-amount", "100")
+    await expect(page.locator("#bet-note")).to_contain_text("One person may not bet more")
+    await page.tap("#bet-send")
+    await told(page, "You staked 12.00 USD, and get 30.00 USD")
+    await page.locator("#trend canvas").first.wait_for()
+    assert await violations(page) == []
+
+    enter(url, {"op": "settle_question", "question": "CITY", "winner": "NEW_YORK"})
+    await page.get_by_role("link", name="New result").tap()
+    await expect(page.locator("#shown")).to_contain_text("YesNew YorkResultYesPayout30.00Profit+18.00")
+    enter(url, {"op": "correct_question", "question": "CITY", "winners": ["NEW_YORK", "Rome"], "explanation": "A tie"})
+    await expect(page.locator("#shown")).to_contain_text("Result50% YesPayout15.00Profit+3.00")
+    await expect(page.locator("#shown")).to_contain_text("A tie")
+    assert await violations(page) == []
+    await page.goto(f"{url}/#CITY-NEW_YORK")
+    await expect(page.locator("#payout-rows")).to_contain_text("at 0.50 (corrected)15.00 USD3.00 USD")
+
+
+@pytest.mark.parametrize("comes_back", [False, pytest.param(True, marks=pytest.mark.long)])
+async def test_a_book_that_changes_under_a_bet_never_raises_its_cost(url, page, comes_back):
+    symbol, wire = f"RACE{comes_back:d}", Wire()
+    enter(url, contract(symbol), *quotes(symbol))
+    await page.route_web_socket("**/v1/stream", wire.connect)
+    await open_with_key(page, f"{url}/questions#{symbol}", "trader")
+    await offer(page, "Yes", "10", "Stake 10.00, get 20.00")
+    await page.tap("#bet-send")
+    await until(lambda: len(wire.held) == 2)
+    enter(url, order("bob", "buy", "10", symbol, "0.40"))
+    wire.release()
+    if comes_back:
+        await expect(page.locator("#shown")).to_contain_text("Your open bets")
+        enter(url, quotes(symbol)[0])
+    await told(page, "Bet placed" if comes_back else "Only a part was betYou staked 6.00 USD, and get 10.00 USD")
+    assert bet_of_alice(url, symbol) == [(20, 10) if comes_back else (10, 6)]
+
+
+async def test_chances_without_trades_with_wide_quotes_and_with_unquoted_answers(url, page):
+    await page.goto(f"{url}/assets/vendor/inter.LICENSE.txt")
+    code = """const big = (each) => (each === null ? null : BigInt(each));
+        const estimate = ([bid, ask, last]) => odds.estimateOf({bid: big(bid), ask: big(ask), last: big(last)}, 100n);
+        return argument.map((quotes) => odds.percentages(quotes.map(estimate)).join());"""
+    none, high = [None] * 3, [79, 81, None]
+    cases = [[none], [[49, 51, 90]], [[10, 90, 30]], [[40, None, 30]], [high, none], [high, high, none], [high] * 3]
+    assert await run(page, "odds", code, cases) == ["", "50", "30", "40", "80,", "50,50,", "34,33,33"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("arrives", [True, False])
+async def test_a_lost_report_is_neither_a_failure_nor_a_second_bet(tmp_path, page, arrives):
+    async with venue_of_questions(tmp_path, 1) as cluster:
+        url, wire = cluster.url("n1"), Wire()
+        wire.holds, wire.loses_reports = not arrives, True
+        enter(url, contract("LOST"), *quotes("LOST"))
+        await page.route_web_socket("**/v1/stream", wire.connect)
+        await open_with_key(page, f"{url}/questions#LOST", "trader")
+        await offer(page, "Yes", "10", "Stake 10.00, get 20.00")
+        await page.tap("#bet-send")
+        await until(lambda: wire.held or bet_of_alice(url, "LOST") == [(20, 10)])
+        cluster.kill("n1")
+        await expect(page.locator("#told")).to_contain_text("We do not know yet")
+        cluster.start("n1")
+        await told(page, "You staked 10.00 USD" if arrives else "Nothing was bet")
+        assert bet_of_alice(url, "LOST") == ([(20, 10)] if arrives else [])
+
+
+@pytest.mark.long
+async def test_a_bet_goes_through_once_when_the_leader_dies_under_it(tmp_path, page):
+    async with venue_of_questions(tmp_path, 3) as cluster:
+        leader, wire = await cluster.wait_for_leader(deadline_s=60), Wire()
+        wire.holds, wire.loses_reports = False, True
+        other = next(url for node, url in cluster.urls.items() if node != leader)
+        enter(other, contract("OVER"), *quotes("OVER"))
+        await page.route_web_socket(f"{cluster.url(leader).replace('http', 'ws')}/v1/stream", wire.connect)
+        await page.goto(cluster.url(leader) + CARD)
+        await offer(page, "No", "6.40", "Stake 6.40, get 10.00 if No")
+        await page.tap("#bet-send")
+        await until(lambda: bet_of_alice(other, "OVER"))
+        cluster.kill(leader)
+        await told(page, "You staked 6.40 USD")
+        assert bet_of_alice(other, "OVER") == [(-10, Decimal("6.4"))]
+        await page.get_by_role("link", name=TITLE).tap()
+        await page.locator("#trend canvas").first.wait_for()
+
+
+@pytest.mark.long
+async def test_an_instance_without_keys_a_broken_trade_a_halt_and_an_idle_page(tmp_path, page):
+    with PreparedCluster(tmp_path, node_count=1, assets=ASSETS, instruments=()) as cluster:
+        await cluster.start_and_elect()
+        with raftbook.connect(cluster.url("n1")) as client:
+            number = contract("TEMP", floor_price="-10", cap_price="40")
+            client.submit_many(
+                [*MONEY, contract("OWN"), number, *quotes("OWN"), order("bob", "buy", "1", "TEMP", "-2")]
+            )
+            own = cluster.start_instance("own")
+            await cluster.wait_for_instance(own, deadline_s=60)
+            await page.clock.install()
+            await page.goto(f"{own}/#account=alice")
+            await expect(page.locator(".headline")).to_have_text(["-2.00 expected", "38% chance"])
+            await offer(page, "Yes", "2", "Stake 2.00, get 5.00")
+            await page.tap("#bet-send")
+            await told(page, "Bet placed")
+            await page.get_by_role("link", name="My bets").tap()
+            client.submit_many([{"op": "set_status", "symbol": "OWN", "status": "halted"}])
+            await expect(page.locator("#shown")).to_contain_text("Betting is paused")
+            client.submit_many([{"op": "correct_trade", "trade_id": 1, "explanation": "Too late"}])
+            await expect(page.locator("#shown")).to_contain_text("Bet taken back+2.00Too late")
+        await page.goto(f"{own}/questions#OWN")
+        await expect(page.locator("#trend-note")).to_have_text("Nobody has bet yet.")
+
+        requests = []
+        page.on("request", lambda request: requests.append(request.url))
+        for second in range(200):
+            if second == 80:
+                requests.clear()
+            await page.clock.run_for(1000)
+            await page.request.get(f"{own}/healthz")  # Meanwhile, the page gets its answers.
+        assert 1 <= len(requests) <= 3, requests
