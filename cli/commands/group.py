@@ -117,7 +117,7 @@ def ranking(
     rows = (
         {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
     )
-    title = f"Ranking by {found['ranked_by']}, in {found['asset']}" + ", settled results only" * ("settled" in found)
+    title = f"Ranking by {found['ranked_by']}, in {found['asset']}" + ", settled only" * ("settled" in found)
     print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(columns, rows))
     for warning in found["warnings"]:
         tell(warning)

@@ -22,6 +22,7 @@ _Rows = TypeVar("_Rows", bound=Sized)
 _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
     (None, "unknown_question"): "`raftbook question list` lists the questions",
     ("add_question", "instrument_exists"): "`raftbook question list` shows the questions that exist",
+    ("add_question", "malformed"): "yes/no, free answers, rules and a deadline need nodes of release 0.6.0 or later",
     (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",
     ("settle", "invalid_question"): "use `raftbook question settle`",
     ("settle", "already_settled"): "`raftbook correct settlement` enters another result",

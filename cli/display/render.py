@@ -331,6 +331,7 @@ def _next_step(instrument: Json) -> str:
 INSTRUMENTS: Final = (
     Column("symbol", "symbol"),
     Column("title", "title", rank=1, rare=True, wrapped=True),
+    Column("answer", "answer_text", rank=1, rare=True, wrapped=True),
     Column("floor", "floor_price", right=True, rank=3, rare=True),
     Column("cap", "cap_price", right=True, rank=3, rare=True),
     Column("open interest", "open_interest", right=True, rank=4, rare=True),

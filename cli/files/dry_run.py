@@ -4,7 +4,8 @@ It runs them through the engine, with the book that a node shows. So the estimat
 other accounts, and commands that the log orders first. The rest is as in a real submission: the instrument's rules and
 status, the account's own orders, the matching, the rights of the key, and how a file is read.
 
-Corrections and dividends depend on all accounts and on the past. So a node tries a file that has one.
+Corrections and dividends depend on all accounts and on the past. So a node tries a file that has one,
+or that edits or settles a question.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from raftbook.formats.json.numbers import average_price, number_text, price_text
 from raftbook.serving.desk.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import OF_TRADERS, Command, NewOrder
+from raftbook.vocabulary.commands import OF_TRADERS, Command, EditQuestion, NewOrder, SettleQuestion
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import Number, OrderStatus
 
@@ -271,7 +272,7 @@ def dry_run_file(
         raise WrongUsageError(f"the whole file would be refused: {error}") from error
     lines = [entry for entry in entries if isinstance(entry, FileCommand)]
     read = [_command_of(line, decimals) for line in lines]
-    if any(isinstance(command, Adjustment) for command, _ in read):
+    if any(isinstance(command, Adjustment | EditQuestion | SettleQuestion) for command, _ in read):
         tried = iter(talk(access, lambda client: _tried_by_node(lines, client)))
         caveat = "a node has tried the file on a copy of its state"
     else:

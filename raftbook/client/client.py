@@ -1065,7 +1065,7 @@ class RaftbookClient:
         chosen = {
             "settled": None if settled is None else str(settled).lower(),
             "without": without if without is None or isinstance(without, str) else ",".join(without),
-            "since": None if since is None else since.isoformat() if isinstance(since, date) else str(since),
+            **times(since=since),
         }
         return cast("Ranking", document_of(await self._read("/v1/ranking", read, asset=asset, **chosen)))
 

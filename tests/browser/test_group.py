@@ -7,7 +7,7 @@ from playwright.async_api import expect
 
 from raftbook.client import RaftbookClient
 from raftbook.security.signing import format_key
-from raftbook.serving.group.keys import keys_of
+from raftbook.serving.group.keys import creation_of, keys_of
 from raftbook.serving.group.pseudonyms import pseudonym_of
 from raftbook.serving.group.roster import read_roster
 from tests.browser.conftest import PATIENCE_MS
@@ -121,3 +121,7 @@ async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_work
         await press(page, "Import")
         await expect(page.locator(".roster-report")).to_contain_text("Imported: 2 keys and 1 deposit.")
         await expect(page.locator(".roster-report")).to_contain_text("stores for ever")
+
+        other, account = KEYS["operator"]._replace(secret=bytes(32)), "trader-0000000003"
+        enter(url, creation_of(keys_of([account], other, [])[account].key, account, f"roster:{account}"))
+        await import_rows("Hal,hal,5", "another admin key has given pseudonyms")

@@ -129,3 +129,27 @@ def test_a_limit_on_positions_is_set_and_shown(run):
     spec = "X,price_decimals=0,quantity_decimals=0,quote_asset=USD,floor_price=0,cap_price=9"
     assert run(f"instrument add {spec} --max-position 7").exit_code == 0
     assert json.loads(run("instruments").stdout)[-1]["max_position"] == "7"
+
+
+def test_questions_in_free_text_are_added_edited_and_settled_by_their_words(run):
+    rules = "[b]" + "é" * 1_490
+    for line in (
+        f"add CITY --title Wher? --quote-asset USD --answer Paris,TX --answer 東京 --answer Rome --rules {rules}",
+        "add SNOW --title Snow? --quote-asset USD --end-time 2200-01-01T00:00:00Z",
+        "edit CITY --title Where?",
+    ):
+        assert run(f"question {line}").exit_code == 0
+    assert "3000 bytes" in run(f"question edit CITY --rules {rules * 2}").stderr
+    _, city, snow = json.loads(run("question list --ended 0").stdout)
+    assert ("rules" in city, snow["end_time"], len(snow["answers"])) == (False, 7258118400 * 10**9, 1)
+    listed = {one["symbol"]: one for one in json.loads(run("instrument list").stdout)}["CITY-A2"]
+    assert (listed["title"], listed["answer_text"], listed["edited_at"]) == ("Where?", "東京", city["edited_at"])
+    assert run("question settle CITY --winner Paris,TX --winner 東京", "yes\n").exit_code == 0
+    shown = run("question list CITY -o table").stdout
+    assert all(words in shown for words in ("won by Paris,TX and 東京: Where?", "Edited: ", "[b]éé"))
+    ranked = run("ranking --in USD --settled --without bob --without nobody --since 2020-01-01 -o table")
+    assert ("alice" in ranked.stdout, "bob" in ranked.stdout, "no account nobody" in ranked.stderr) == (
+        True,
+        False,
+        True,
+    )

@@ -46,7 +46,7 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         query["status"] = "closed"
     if case.path == "/v1/orders" and query.get("status") == "closed":
         query.pop("from_order_id", None)
-    for name in query.keys() & {"from_time", "to_time"}:
+    for name in query.keys() & {"from_time", "to_time", "since"}:
         if isinstance(query[name], str):  # RFC 3339 allows more digits than nanoseconds have.
             query[name] = re.sub(r"(\.[0-9]{9})[0-9]+", r"\1", query[name])
     if query.get("wait") == "pending":

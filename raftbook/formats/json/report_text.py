@@ -29,6 +29,7 @@ from raftbook.formats.json.shapes import (
     INTEGER,
     ITEMS,
     JOINED,
+    LINES,
     NOT_AFTER,
     NUMBER,
     ORDERS,
@@ -378,7 +379,7 @@ class EventText(Cursor):
         if kind == AVERAGED and filled > 0:
             _write_average(out, real, filled, self._decimals[PRICE])
 
-    def _field(self, out: BytesWriter, shape: Shape, name: bytes, kind: i64) -> None:
+    def _field(self, out: BytesWriter, shape: Shape, name: bytes, kind: i64) -> None:  # noqa: PLR0915
         """A field of one of the other kinds."""
         if kind == SYMBOL:
             self._read_symbol()
@@ -420,6 +421,8 @@ class EventText(Cursor):
             out.append(34)
         elif kind == ITEMS:
             out.write(name + self._items(name[2:-2].decode()))
+        elif kind == LINES:
+            out.write(name + _encode_json(self.next_text().decode()))
         elif kind == NOT_AFTER:
             self._not_after = self.next_any_integer()
         elif kind == DETAIL:

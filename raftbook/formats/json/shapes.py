@@ -65,6 +65,8 @@ BOUND: Final = 24
 """A tick size, floor or cap. It counts from zero, and may be below it."""
 ITEMS: Final = 25
 """An array of a schedule."""
+LINES: Final = 26
+"""A text that may have line feeds and tabs."""
 
 WORD: Final = 32
 """The first of the fields that are words: WORD + n is the n-th of WORDS."""
@@ -124,7 +126,7 @@ def _kind(name: str, hint: object, integer: int) -> int:
         if isinstance(declared, Orders):
             return ORDERS
         if isinstance(declared, Text) and declared.pattern.search('"\\'):
-            return ESCAPED
+            return LINES if declared.allows("\n") else ESCAPED
     if hint is str:
         return {"detail": DETAIL, "symbol": SYMBOL}.get(name, TEXT)
     if hint is Reason:

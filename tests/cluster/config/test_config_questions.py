@@ -47,3 +47,17 @@ def test_a_new_cluster_gets_its_questions():
 def test_a_wrong_question_is_refused_with_its_place(old, new, words):
     with pytest.raises(ConfigError, match=rf"race.toml: \[\[questions\]\].*{words}"):
         config_of(old, new)
+
+
+def test_a_question_has_rules_and_a_deadline_and_the_ranking_its_defaults():
+    snow = (
+        '{ question = "SNOW", title = "Snow?", quote_asset = "USD", rules = "a\\nb", end_time = 2050-01-01T00:00:00Z }'
+    )
+    config = config_of("questions = [", f'ranking = {{ since = 2027-02-01, without = ["m"] }}\nquestions = [{snow},')
+    exchange = Exchange(feature_level=NEWEST_LEVEL)
+    exchange.apply(1, Entry(1, (Run("configuration", 1, config.founding_commands),)))
+    assert (exchange.schedule("SNOW").end_time, exchange.catalog.wordings["SNOW"].rules) == (2524608000 * 10**9, "a\nb")
+    assert parse_config(dumps(config), file="again.toml", environ={}) == config
+    assert other_than_configured(config, exchange) == {}
+    with pytest.raises(ConfigError, match="RACE-ANN has a schedule, and its question an end_time"):
+        config_of("title =", "end_time = 2050-01-01T00:00:00Z, title =")

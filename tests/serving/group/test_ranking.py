@@ -170,3 +170,7 @@ async def test_only_settled_results_count_and_makers_and_earlier_classes_are_lef
         {"op": "correct_payment", "explanation": "Sorry.", **paid},
         query=f"?since={start}",
     ) == {"ann": "9.00"}
+    while venue.service.history.store.remove_before(venue.service.log_time_now + 1):
+        pass
+    async with venue.unchecked_client(READER) as client:
+        assert "does not reach back" in (await client.get(f"/v1/ranking?since={start}")).json()["warnings"][0]

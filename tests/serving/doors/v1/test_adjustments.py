@@ -194,3 +194,21 @@ def test_the_client_has_a_method_for_each_in_memory():
             exchange.settle_question("CUP")
         with pytest.raises(ProblemError, match="no trade 3"):
             exchange.dry_run(correction(3))
+
+
+def test_the_texts_of_a_question_stay_text_in_events_and_refusals():
+    rules, answers = 'a\n\t"b"\\' * 400, [f'"{number}" \\ 東京' for number in range(64)]
+    with raftbook.in_memory() as exchange:
+        exchange.add_asset("PLAY", 2)
+        terms = {"title": "Wher?", "quote_asset": "PLAY", "rules": rules, "end_time": "2200-01-01T00:00:00Z"}
+        assert exchange.add_question("Q", answers, **terms)["status"] == "accepted"
+        again, edited, settled = exchange.submit_many(
+            [
+                {"op": "add_question", "question": "Q", "answers": answers, **terms},
+                {"op": "edit_question", "question": "Q", "title": "Where?"},
+                {"op": "settle_question", "question": "Q", "winner": '"no"'},
+            ]
+        )
+    assert again["events"][0]["rules"] == edited["events"][0]["rules"] == rules
+    assert again["events"][0]["answers"] == answers
+    assert settled["detail"].endswith(", ".join(answers))

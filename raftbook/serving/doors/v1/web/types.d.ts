@@ -147,6 +147,6 @@ type Field = {
   choices?: Record<string, string>;
   isWide?: boolean;
   isDecimal?: boolean;
-} & Partial<Record<"type" | "placeholder" | "inputmode" | "min" | "step" | "rows" | "required" | "autofocus", Attribute>>;
+} & Partial<Record<"type" | "placeholder" | "inputmode" | "min" | "max" | "dir" | "step" | "rows" | "required" | "autofocus", Attribute>>;
 /** An empty field has no value. */
 type Values = Record<string, string | number | string[] | undefined>;

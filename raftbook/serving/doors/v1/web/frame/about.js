@@ -13,7 +13,7 @@ import { shorter } from "../trading/funds.js";
 export function showAbout(instrument, book, positions) {
   const { nextStep: step, status } = instrument;
   const texts = {
-    title: instrument.title ?? "",
+    title: (instrument.title ?? "") + (instrument.editedAt === null ? "" : ` (edited ${new Date(instrument.editedAt / 1e6).toLocaleString()})`),
     terms: termsText(instrument, book.settlementPrice),
     position: instrument.isContract ? positionText(instrument, positions) : "",
     limit: instrument.maxPosition === null || status === "ended" ? "" : `Largest position: ${instrument.showQuantity(instrument.maxPosition)}`,

@@ -22,6 +22,8 @@ export class Instrument {
   /** The market protection, in hundredths of a percent. */
   #protection = USUAL_PROTECTION;
   hasPhases = false;
+  /** When its question was last edited, in nanoseconds. @type {number | null} */
+  editedAt = null;
   /** @type {V1.NextStep | null} */
   nextStep = null;
 
@@ -71,6 +73,7 @@ export class Instrument {
     this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
     this.hasPhases = document.schedule?.phases !== undefined;
     this.nextStep = document.next_step ?? null;
+    if (document.edited_at !== undefined) [this.title, this.editedAt] = [document.title ?? null, document.edited_at];
   }
 
   /** What is bought and sold: BTC, or the symbol where orders need no money. */
