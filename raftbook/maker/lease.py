@@ -46,7 +46,7 @@ class Lease:
             free_at = await self._wait_until_free()
             timeout_s = GUARD_S + random.randrange(3_000)  # noqa: S311 (it tells claims in one log entry apart)
             claimed_at = await self._guard(timeout_s, free_at + _CLAIM_S * _SECOND)
-            await asyncio.sleep(2 * _CLAIM_S)  # All rival claims have arrived or expired by then.
+            await self._sleep_until(claimed_at + 2 * _CLAIM_S * _SECOND)  # Rival claims have arrived or expired.
             if await self._cancel_at() == claimed_at + timeout_s * _SECOND:
                 self.renewed_at = await self._guard(GUARD_S, claimed_at + LEASE_S * _SECOND)
                 return
@@ -70,12 +70,17 @@ class Lease:
         for _ in range(2):
             if seen is not None:
                 self._tell(f"{self._account} was in use a moment ago; waiting {LEASE_S} s to see if it still is")
-                await asyncio.sleep(LEASE_S)
+                await self._sleep_until(self._client.log_time_now + LEASE_S * _SECOND)
             now, before, seen = self._client.log_time_now, seen, await self._cancel_at()
             if seen in (None, before):
                 return now
         detail = f"another maker or program uses the account {self._account}; stop it, or use another account"
         raise ProblemError(409, "account_in_use", detail)
+
+    async def _sleep_until(self, log_time: int) -> None:
+        """Commands expire by the cluster's clock, which may differ from this machine's."""
+        while (left := log_time - await self._client.log_time()) > 0:  # noqa: ASYNC110 (no event tells it)
+            await asyncio.sleep(max(0.01, left / _SECOND))
 
     async def _cancel_at(self) -> int | None:
         return (await self._client.account(self._account, ended=0, consistency="linearizable")).get("cancel_at")

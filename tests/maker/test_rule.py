@@ -1,0 +1,33 @@
+"""The rule alone, in exact money, against a trader who takes only the best orders."""
+
+from decimal import Decimal
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftbook.maker import rule
+
+TRADES = st.lists(st.tuples(st.integers(0, 63), st.sampled_from(["buy", "sell"]), st.integers(1, 12)), max_size=8)
+
+
+@given(
+    st.sampled_from([1, 2, 3, 9]),
+    st.sampled_from([3, 100, 10**6]),
+    st.sampled_from(["0.5", "0.01", "0.000001"]),
+    st.sampled_from(["1", "0.000001"]),
+    st.sampled_from([0, 2, 100]),
+    TRADES,
+)
+def test_the_cash_covers_the_cost_and_every_result(answers, subsidy, tick, lot, fee, trades):
+    terms = rule.terms_of({"floor_price": "-2", "cap_price": "-1", "tick_size": tick, "lot_size": lot}, fee, 12)
+    full, sold, cash = rule.full_liquidity(subsidy, answers), [Decimal(0)] * answers, Decimal(0)
+    for number, side, depth in trades:
+        answer, sign = number % answers, 1 if side == "sell" else -1
+        odds = rule.log_odds([*map(float, sold)], full)
+        assert answers == 1 or abs(sum(map(rule.probability, odds)) - 1) < 1e-9
+        for price, quantity in [*rule.ladder(terms, odds[answer], full, -sold[answer], side)][:depth]:
+            assert -2 < price < -1
+            sold[answer] += sign * quantity
+            cash += quantity * (sign * (price + 2) - min(price + 2, -1 - price) * fee / 100)
+        assert max(sold if answers > 1 else [0, *sold]) - cash <= subsidy
+        assert rule.covered_liquidity([*map(float, sold)], float(subsidy + cash), full) == full
