@@ -48,6 +48,8 @@ class _Market:
     def __init__(self, instrument: Instrument, price: int, size: int | None, trade_id: int, seed: object) -> None:
         self.instrument, self.size, self.trade_id = instrument, size, trade_id
         self.status: TradingStatus | None = None
+        self.first_size: int | None = None
+        """One measure for all pushes, so that a sale undoes the push of an equal purchase."""
         pair = Pair("base", "quote", instrument.tick_size)
         self._prices = Prices({instrument.symbol: pair}, {"base": price, "quote": 1}, f"{seed} {instrument.symbol}")
 
@@ -56,9 +58,10 @@ class _Market:
         instrument, prices = self.instrument, self._prices
         prices.wander(_STEP_S)
         new = [trade for trade in trades if trade["trade_id"] > self.trade_id]
-        if bought := sum(_quotes_bought(trade, view, accounts) for trade in new):
-            # A maker that has sold out has no usual size, so the push is limited to all its levels.
-            bought = max(-view.levels, min(bought, view.levels))
+        if self.first_size is None:
+            now = max(1, round(prices.of(instrument.symbol)))
+            self.first_size = max(view.usual_quote(side, now) for side in Side)
+        if bought := sum(_bought(trade, instrument, accounts) for trade in new) / self.first_size:
             prices.set(instrument.symbol, pushed(prices.of(instrument.symbol), bought, instrument.tick_size))
         price = units_of((prices.of(instrument.symbol) + instrument.floor) / 10**instrument.price_decimals, instrument)
         if not trades:
@@ -156,7 +159,15 @@ class Guests:
         orders = await client.orders(account=self._accounts[0], symbol=symbol, **self._fresh())
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
         book["log_index"] = client.log_index  # The guard has raised it, so no two steps name their orders alike.
-        view = ClientView(instrument, book, orders, holdings, size=market.size, markets=len(self._markets))
+        view = ClientView(
+            instrument,
+            book,
+            orders,
+            holdings,
+            size=market.size,
+            markets=len(self._markets),
+            first_size=market.first_size,
+        )
         trades = await self._standing_trades(symbol)
         price = market.next_price(trades, view, self._accounts)
         commands = Quoting(view, self._random).step(price, next(iter(self._accounts[1:]), None))
@@ -191,9 +202,12 @@ class Guests:
     async def _holdings(self, account: str, instrument: Instrument) -> Holdings:
         if instrument.quote_asset is None:
             return Holdings({})
-        free = {one["asset"]: one["free"] for one in await self._client.balances(account=account, **self._fresh())}
+        balances = await self._client.balances(account=account, **self._fresh())
+        free = {one["asset"]: one["free"] for one in balances}
         if not instrument.is_contract:
-            return Holdings(free)
+            return Holdings(
+                free, next((one["balance"] for one in balances if one["asset"] == instrument.base_asset), "0")
+            )
         positions = await self._client.positions(account=account, symbol=instrument.symbol, **self._fresh())
         return Holdings(free, positions[0]["quantity"] if positions else "0")
 
@@ -218,18 +232,11 @@ def _price_of(trade: Trade, instrument: Instrument) -> int:
     return max(instrument.tick_size, price_from(trade["price"], instrument))
 
 
-def _quotes_bought(trade: Trade, view: ClientView, accounts: Sequence[str]) -> float:
-    """How many usual quotes a user has bought from the maker in this trade. A sale counts as negative."""
-    taker_side = Side[trade["taker_side"].upper()]
-    maker_side = Side.SELL if taker_side is Side.BUY else Side.BUY
-    if trade.get("maker_account") == view.maker and trade.get("taker_account") not in accounts:
-        side = maker_side
-    elif trade.get("taker_account") == view.maker:  # In an auction, the later order counts as the taker's.
-        side = taker_side
-    else:
-        return 0
-    quantity = float(Decimal(trade["quantity"]).scaleb(view.instrument.quantity_decimals))
-    return -SIGN[side] * quantity / view.usual_quote(side, _price_of(trade, view.instrument))
+def _bought(trade: Trade, instrument: Instrument, accounts: Sequence[str]) -> int:
+    """The quantity that a user has bought from the traders in this trade. A sale counts as negative."""
+    role = (trade.get("maker_account") in accounts) - (trade.get("taker_account") in accounts)
+    quantity = int(Decimal(trade["quantity"]).scaleb(instrument.quantity_decimals))
+    return role * SIGN[Side[trade["taker_side"].upper()]] * quantity
 
 
 def _first_price(price: Decimal | None, last: Trade | None, instrument: Instrument) -> int:

@@ -134,6 +134,46 @@ async def test_a_user_pushes_the_price_in_proportion_to_the_order():
     assert (tiny - alone, some - alone, twice - alone) == (0, Decimal("0.02"), Decimal("0.04"))
 
 
+async def test_they_quote_an_answer_of_a_question_within_its_limit_on_positions():
+    async with open_venue() as venue:
+        await venue.admin.add_question("Q", ["A", "B"], title="Which?", quote_asset="USD", max_position=5)
+        guests = await venue.guests("Q-A", "0.5", quantity="20")
+        for _ in range(4):
+            await guests.step()
+        assert await venue.admin.trades("Q-A")
+        assert all(await venue.prices("Q-A"))
+        assert venue.troubles == []
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(("way_out", "takers_money"), [("rests", 10**4), ("rests", 10**6), ("takes", 10**4)])
+async def test_they_pay_for_no_round_trip(way_out, takers_money):
+    async with open_venue() as venue:
+        admin = venue.admin
+        await admin.set_fees("RAIN", maker_fee=0, taker_fee=0)
+        for account, amount in (("alice", 10**4), ("bob", takers_money), ("eve", 10**5)):
+            await admin.deposit(account, "USD", amount, reference="more")
+        guests = await venue.guests("RAIN", "0.3")
+
+        async def step():
+            await guests.step()
+            return sum(int(one["quantity"]) for one in await admin.positions(account="eve"))
+
+        for _ in range(25):
+            await step()
+            await admin.buy("RAIN", 400, account="eve")
+        if way_out == "rests":
+            await admin.sell("RAIN", await step(), price=(await venue.prices("RAIN"))[0][0], account="eve")
+            for _ in range(25):
+                await step()
+            await admin.cancel_all("eve")
+        for _ in range(40):
+            if held := await step():
+                await admin.sell("RAIN", min(held, 400), account="eve")
+        assert not held
+        assert Decimal((await admin.balances(account="eve"))[0]["balance"]) < 10**5
+
+
 @pytest.mark.system
 def test_the_command_takes_its_quotes_away_when_it_is_ended():
     with served_node() as url, raftbook.connect(url) as client:

@@ -12,8 +12,8 @@ from raftbook.sandbox.market.prices import Playback, Prices
 from raftbook.sandbox.market.quoting import units_of
 from raftbook.sandbox.market.traders import TRADERS, Refills, Traders
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import SetStatus
-from raftbook.vocabulary.types import NEWEST_LEVEL, OrderStatus, TradingStatus
+from raftbook.vocabulary.commands import CancelOrder, SetFees, SetStatus
+from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderStatus, TradingStatus
 
 BTC = like_binance("BTCUSDT", "BTC", "USDT", Decimal("0.01"), Decimal("0.00001"), min_notional="5", price_band="80")
 NARROW = like_binance(
@@ -291,3 +291,38 @@ def test_a_fast_playback_keeps_the_extremes_in_their_order():
     assert (played[:2], played[-1]) == ([9, 1], 4)
     assert len(played) <= 16
     assert playback.advance(100) == []
+
+
+def test_pushing_the_price_up_and_selling_to_the_taker_gains_nothing():
+    market, price = Market(), 60_000
+    before = market.exchange.balances("bot", "USDT")[0].free.mantissa
+    market.execute([SetFees("BTCUSDT", Number(0, 0), Number(0, 0), "bot")])
+    for number in range(20):
+        market.enter(f"buy-{number}", "buy", order_type="market", quantity="0.2")
+        market.live(price := price + market.push(price))
+    market.enter("offer", "sell", price=str(round(price) - 5), quantity="4")
+    for _ in range(80):
+        market.live(price := price + market.push(price))
+    left = market.order("offer").leaves_quantity
+    assert 0 < left < market.order("offer").quantity
+    market.execute([CancelOrder("bot", None, "offer")])
+    market.enter("rest", "sell", order_type="market", quantity=str(Decimal(left).scaleb(-5)))
+    assert market.exchange.balances("bot", "USDT")[0].free.mantissa < before
+
+
+def test_an_order_that_a_move_has_filled_does_not_push_the_price_back():
+    market = Market()
+    market.enter("offer", "sell", price="60500", quantity="5")
+    market.move(60_500)
+    assert (market.order("offer").status, market.push(60_500)) == (OrderStatus.FILLED, 0)
+
+
+def test_they_quote_and_move_the_price_within_a_limit_on_positions():
+    market = Market()
+    market.execute([command_from_fields("set_limits", {"symbol": "BTCUSDT", "max_position": "2"})])
+    market.enter("offer", "sell", price="60500", quantity="5")
+    for price in (61_000, 58_000):
+        market.move(price)
+        for _ in range(3):
+            market.live(price)
+        assert min(map(len, market.exchange.depth("BTCUSDT"))) >= 20

@@ -11,7 +11,7 @@ from raftbook.formats.json import command_from_fields
 from raftbook.sandbox.market.quoting import LEVEL_DOLLARS, SIGN, allowed_quantity
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import MOST_FEE, Side, TradingStatus
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Side, TradingStatus
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Book, Order
@@ -19,21 +19,21 @@ if TYPE_CHECKING:
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50
 """A usual quote takes this part of the money that is free for its side."""
+_MOST_GROWTH: Final = 1.5
 _USUAL_LOTS: Final = 100
 """In an instrument without assets."""
 
 
 class Holdings(NamedTuple):
-    """What an account has `free` of each asset, and its `position` if the instrument is a contract."""
+    """What an account has `free` of each asset, and its `position`: in a contract, or else in the base asset."""
 
     free: Mapping[str, str]
     position: str = "0"
 
 
 def instrument_from(document: Mapping[str, object]) -> Instrument:
-    command = command_from_fields(
-        "add_instrument", {name: document[name] for name in Instrument._fields if name in document}
-    )
+    names = [name for name in Instrument._fields if name in document and name in AddInstrument._fields]
+    command = command_from_fields("add_instrument", {name: document[name] for name in names})
     assert isinstance(command, AddInstrument)
     instrument = instrument_of(command)
     assert isinstance(instrument, Instrument)
@@ -52,6 +52,7 @@ class ClientView:
     """`orders` are the maker's. The first of the `holdings` is the maker's too.
 
     `size` is the usual quantity of a quote. Without it, the money decides, which so many `markets` share.
+    `first_size` is the usual quantity at the start. Pushes of the price are measured by it, so quotes stay near it.
     """
 
     levels = _LEVELS
@@ -65,6 +66,7 @@ class ClientView:
         *,
         size: int | None,
         markets: int,
+        first_size: int | None = None,
     ) -> None:
         self.instrument, self.log_index, self.maker = instrument, book["log_index"], next(iter(holdings))
         self.status = TradingStatus[book.get("status", "trading").upper()]
@@ -80,7 +82,14 @@ class ClientView:
             for side in Side
         }
         self._width = instrument.width
-        self._size, self._markets = size, markets
+        self._size, self._markets, self._first_size = size, markets, first_size
+        self._position_rooms = {
+            (account, side): (instrument.max_position or MAX_INTEGER)
+            - SIGN[side] * self._quantity_from(one.position)
+            - sum(leaves for _, _, leaves in self._quotes[side] if account == self.maker)
+            for account, one in holdings.items()
+            for side in Side
+        }
         self._rooms = {account: self._rooms_of(account, one) for account, one in holdings.items()}
         self._left = {account: dict(rooms) for account, rooms in self._rooms.items()}
 
@@ -97,14 +106,22 @@ class ClientView:
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
         """Sets the money for this order aside."""
         instrument, wanted = self.instrument, int(dollars / LEVEL_DOLLARS * self._usual_size(account, side, price))
+        if account != self.maker and self._first_size:
+            offered = self.best_of_users(Side.SELL if side is Side.BUY else Side.BUY)
+            if offered is not None and SIGN[side] * (price - offered) >= 0:
+                wanted = min(wanted, self._first_size)  # The price must follow before a user's order gets more.
         if instrument.quote_asset is None:
             return allowed_quantity(wanted, price, instrument)
         cost, left = self._cost(side, price), self._left[account]
-        quantity = allowed_quantity(min(wanted, left[side] // cost), price, instrument)
+        room = self._position_rooms[account, side]
+        quantity = allowed_quantity(min(wanted, left[side] // cost, room), price, instrument)
+        if quantity > room:
+            return 0
         if quantity * cost > left[side]:
             self.short_of_money[account] = self._asset(side)
             return 0
         left[side] -= quantity * cost
+        self._position_rooms[account, side] -= quantity
         return quantity
 
     def usual_quote(self, side: Side, price: int) -> int:
@@ -117,7 +134,10 @@ class ClientView:
             return self._size or _USUAL_LOTS * instrument.lot_size
         # A contract costs next to nothing near its floor or cap. Quotes there should not be huge.
         usual_cost = self._width * MOST_FEE // 2 if instrument.is_contract else self._cost(side, price)
-        return self._size or self._rooms[account][side] / usual_cost / _QUOTES_IN_MONEY / self._markets
+        size = self._size or self._rooms[account][side] / usual_cost / _QUOTES_IN_MONEY / self._markets
+        if account == self.maker and self._first_size:
+            size = min(size, _MOST_GROWTH * self._first_size)
+        return min(size, (instrument.max_position or MAX_INTEGER) / _LEVELS)
 
     def _asset(self, side: Side) -> str:
         """What an order of this side needs."""

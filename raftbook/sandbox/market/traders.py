@@ -25,14 +25,16 @@ from raftbook.sandbox.market.quoting import (
     step_towards,
     units_of,
 )
-from raftbook.vocabulary.commands import Command, SetFees, Transfer
+from raftbook.vocabulary.commands import Command, SetCredit, SetFees, Transfer
 from raftbook.vocabulary.event_bytes import decode_trade
+from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number, Side, TradingStatus
 
 MAKER: Final = "sandbox-maker"
 TAKER: Final = "sandbox-taker"
 TRADERS: Final = (MAKER, TAKER)
 
+_RESERVE: Final = "sandbox-reserve"
 _FUNDS_DOLLARS: Final = 10**9
 _LEVELS: Final = 28
 """Of each side. A taker may take a few before the maker quotes again."""
@@ -63,14 +65,16 @@ class Traders:
         return commands
 
     def fair_price(self, exchange: Exchange, symbol: str, price: float) -> float:
-        """`price`, pushed by what users have taken from the maker since the taker's last trade.
+        """`price`, pushed by what users have bought from the traders, from the taker's last order on.
 
         Both prices are plain numbers, not units, so a push of less than a tick counts too.
         """
         book = exchange.books[symbol]
-        trades = takewhile(lambda trade: trade.taker_account != TAKER, map(decode_trade, reversed(book.trades)))
-        standing = (trade for trade in trades if exchange.adjustments.of_trade(trade.trade_id) is None)
-        bought = sum(SIGN[trade.taker_side] * trade.quantity for trade in standing if trade.maker_account == MAKER)
+        bought = sum(
+            SIGN[trade.taker_side] * trade.quantity * ((trade.maker_account == MAKER) - (trade.taker_account == TAKER))
+            for trade in _since_last_step(map(decode_trade, reversed(book.trades)))
+            if exchange.adjustments.of_trade(trade.trade_id) is None
+        )
         if not bought or book.status is not TradingStatus.TRADING:
             return price
         scale: int = 10**book.instrument.price_decimals
@@ -133,6 +137,19 @@ class Traders:
         return Orders(exchange, symbol, self._values, self._random)
 
 
+def _since_last_step(newest_first: Iterator[Trade]) -> Iterator[Trade]:
+    """The trades of the taker's last order, and all later ones. Those of a move do not count: it has set the price."""
+    for trade in newest_first:
+        yield trade
+        if trade.taker_account == TAKER:
+            break
+    else:
+        return
+    ends_move = trade.maker_account == MAKER and trade.maker_order_id + 1 == trade.taker_order_id
+    if not ends_move:
+        yield from takewhile(lambda one: one.taker_order_id == trade.taker_order_id, newest_first)
+
+
 class _ExchangeView:
     """One instrument of the exchange, as it is now."""
 
@@ -154,6 +171,8 @@ class _ExchangeView:
         """Worth no more than so many dollars of either asset at the start, so that the money lasts at any price."""
         del account, side
         wanted = int(dollars * min(self._quantity_of_dollar, self._notional_of_dollar / price))
+        if limit := self.instrument.max_position:
+            wanted = min(wanted, limit // (3 * _LEVELS))
         return allowed_quantity(wanted, price, self.instrument)
 
     def quotes(self, side: Side) -> list[tuple[int, int]]:
@@ -206,6 +225,8 @@ class Orders(Quoting):
     def _takes(self, side: Side, price: int, quantity: int) -> list[Command]:
         """The taker's orders for this quantity. There are several if the instrument limits their size."""
         commands: list[Command] = []
+        if limit := self._instrument.max_position:
+            quantity = min(quantity, max(1, limit // 2))  # The next round takes more.
         while quantity > 0 and len(commands) < _MOST_ROUNDS:
             part = allowed_quantity(quantity, price, self._instrument)
             commands.append(self.order(TAKER, side, price, part))
@@ -255,7 +276,7 @@ class Orders(Quoting):
 
     def transfers(self) -> list[Command]:
         """If one of the two runs short of an asset, the other one shares."""
-        commands: list[Command] = []
+        commands = [*self._within_position_limit()]
         for asset in filter(None, (self._instrument.base_asset, self._instrument.quote_asset)):
             free = {
                 account: sum(one.free.mantissa for one in self._exchange.balances(account, asset))
@@ -266,6 +287,21 @@ class Orders(Quoting):
                 amount = Number((free[rich] - free[poor]) // 2, self._exchange.assets[asset].decimals)
                 commands.append(Transfer(rich, asset, amount, f"{asset}-{self._exchange.log_index}", poor))
         return commands
+
+    def _within_position_limit(self) -> Iterator[Command]:
+        """A balance above `max_position` forbids all buys. So a third account keeps it, and they sell on credit."""
+        asset, limit = self._instrument.base_asset, self._instrument.max_position
+        if asset is None or limit is None:
+            return
+        for account in TRADERS:
+            for one in self._exchange.balances(account, asset):
+                amount = Number(abs(one.balance.mantissa), one.balance.decimals)
+                if 4 * amount.mantissa * 10**self._instrument.quantity_decimals <= limit * 10**amount.decimals:
+                    continue
+                if not one.credit_limit.mantissa:
+                    yield SetCredit(account, asset, amount)
+                payer, payee = (account, _RESERVE) if one.balance.mantissa > 0 else (_RESERVE, account)
+                yield Transfer(payer, asset, amount, f"{account}-{asset}-{self._exchange.log_index}", payee)
 
 
 class Refills:
