@@ -145,7 +145,7 @@ class Maker:
 
     async def _look(self) -> None:
         client = self._client
-        account = await _read(client.account, self._account, ended=0)
+        account = await _read(client.account, account=self._account, ended=0)
         if account["status"] == "blocked":
             raise ProblemError(409, "account_blocked", f"the account {self._account} is blocked; use another one")
         # A quote that crosses a resting order pays the taker's fee.
@@ -260,7 +260,7 @@ class Maker:
             return [], {}, {"history": "the maker stops: this node's history lacks the payout of a ruled-out answer"}
         held, width = self._held(market), self._terms(self._open_symbols(market)[0]).width
         positions = [held[symbol][0] if symbol in held else Decimal(0) for symbol in market.left]
-        cash = profit + sum(max(0, -quantity) * width - paid for quantity, paid in held.values())
+        cash = profit + sum(max(Decimal(0), -quantity) * width - paid for quantity, paid in held.values())
         sold = [float(-quantity * width) for quantity in positions]
         full = rule.full_liquidity(float(self._subsidy), len(market.symbols))
         liquidity = rule.covered_liquidity(sold, float(self._subsidy + cash), full)

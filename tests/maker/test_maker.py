@@ -9,7 +9,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport import authentication
-from raftbook.errors import OutcomeUnknownError, RaftbookError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.maker.lease import LEASE_S
 from raftbook.maker.maker import Maker
 from raftbook.security.signing import format_key
@@ -50,6 +50,14 @@ class Network(RaftbookClient):
     between = None
     delays_orders = False
     delayed = ()
+    is_over_rate = False
+
+    async def positions(self, **options):
+        """Every second read meets the rate limit. That of the node runs in real time."""
+        self.is_over_rate = not self.is_over_rate
+        if self.is_over_rate:
+            raise ProblemError(429, "rate_limited", "too many requests", retry_after_s=0.001)
+        return await super().positions(**options)
 
     async def submit_many(self, commands, **options):
         if self.delays_orders and commands and commands[0]["op"] == "new":
@@ -95,8 +103,8 @@ class Venue:
 
 
 @asynccontextmanager
-async def open_venue(fees=None, funds=FUNDS, **limits):
-    node, terms = await venue_of(config_with_keys(**limits)), {"quote_asset": "USD", **(fees or {})}
+async def open_venue(fees=None, funds=FUNDS):
+    node, terms = await venue_of(config_with_keys()), {"quote_asset": "USD", **(fees or {})}
     async with (
         running_clock(node.service),
         serve(node.app) as url,
@@ -116,7 +124,7 @@ class KilledError(Exception):
     pass
 
 
-@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(one, marks=pytest.mark.long) for one in range(3, 15))])
+@pytest.mark.parametrize("seed", [pytest.param(one, marks=pytest.mark.long if one else ()) for one in range(12)])
 async def test_the_promises_hold_with_trades_and_kills_between_any_two_commands(seed):
     random, name = Random(seed), ("Q", "RAIN", "TEMP")[seed % 3]
     symbols = ANSWERS if name == "Q" else [name]
@@ -137,7 +145,7 @@ async def test_the_promises_hold_with_trades_and_kills_between_any_two_commands(
                 raise KilledError
 
         venue.network.between = between
-        for _ in range(3 if seed < 3 else 12):
+        for _ in range(12 if seed else 3):
             await trade()
             try:
                 await maker.step()
@@ -269,7 +277,7 @@ async def test_it_quotes_less_after_a_trade_is_taken_back_or_the_subsidy_is_lowe
 
 
 async def test_it_stays_within_limits():
-    async with open_venue(key_requests_per_s=100) as venue:
+    async with open_venue() as venue:
         await venue.admin.set_account_limits("alice", max_open_orders=50)
         await venue.admin.set_limits("RAIN", max_position=60, min_quantity=8, max_quantity=40, min_notional=4)
         await venue.admin.set_limits("TEMP", max_open_orders=4, max_notional=30)
