@@ -46,6 +46,7 @@ NEEDED = {
     "GET /healthz": None,
     "GET /metrics": Role.READ,
     "GET /openapi.json": None,
+    "GET /questions": None,
     "GET /ranking": None,
     "GET /readyz": None,
     "GET /v1/stream": None,
