@@ -145,14 +145,14 @@ class Maker:
 
     async def _look(self) -> None:
         client = self._client
-        account = await _read(client.account, account=self._account, ended=0)
+        account = await self._read(client.account, account=self._account, ended=0)
         if account["status"] == "blocked":
             raise ProblemError(409, "account_blocked", f"the account {self._account} is blocked; use another one")
         # A quote that crosses a resting order pays the taker's fee.
         self._fees = {one["symbol"]: max(float(one["maker_fee"]), float(one["taker_fee"])) for one in account["fees"]}
         self._contracts = {
             one["symbol"]: one
-            for one in await _read(client.instruments)
+            for one in await self._read(client.instruments)
             if "cap_price" in one and one["status"] != "ended" and one["symbol"] in self._fees
         }
         found = [
@@ -160,7 +160,7 @@ class Maker:
             for symbol, one in self._contracts.items()
             if "question" not in one
         ]
-        found += [_market_of(one) for one in await _read(client.questions, ended=0) if len(one["answers"]) > 1]
+        found += [_market_of(one) for one in await self._read(client.questions, ended=0) if len(one["answers"]) > 1]
         known, self._markets = self._markets, {}
         for market in found:
             if (market.name in self._names or not self._names) and self._open_symbols(market):
@@ -173,7 +173,7 @@ class Maker:
 
     async def _fund(self) -> None:
         """Admits markets while the money lasts. Those with trades come first, so that a restart keeps them."""
-        balances = await _read(self._client.balances, account=self._account)
+        balances = await self._read(self._client.balances, account=self._account)
         spare = {one["asset"]: Decimal(one["free"]) + Decimal(one["held"]) for one in balances}
         before, self._free = self._free, {one["asset"]: Decimal(one["free"]) for one in balances}
         lacking: dict[str, Decimal] = {}
@@ -194,7 +194,7 @@ class Maker:
 
     async def _count_orders(self) -> None:
         """Shares the limit of open orders, and finds quotes that others have canceled or an earlier maker has left."""
-        (usage,) = await _read(self._client.usage, account=self._account)
+        (usage,) = await self._read(self._client.usage, account=self._account)
         markets = [market for market in self._markets.values() if market.is_funded]
         symbols = {symbol for market in markets for symbol in self._open_symbols(market)}
         limit, count = usage["max_open_orders"], usage["open_orders"]
@@ -206,7 +206,7 @@ class Maker:
         expected = self._other_orders + sum(market.open_orders for market in markets)
         if count == expected or any(market.quoted_for != self._state(market) for market in markets):
             return
-        orders = await _read(self._client.orders, account=self._account)
+        orders = await self._read(self._client.orders, account=self._account)
         counts = Counter(order["symbol"] for order in orders)
         for market in markets:
             if (live := sum(counts.pop(symbol, 0) for symbol in market.symbols)) != market.open_orders:
@@ -229,7 +229,7 @@ class Maker:
         market.open_orders = 0
         await self._read_positions()
         if len(market.symbols) > 1:  # Read after the positions: an answer that is ruled out loses its position.
-            questions = await _read(self._client.questions, ended=0)
+            questions = await self._read(self._client.questions, ended=0)
             market.left = next((_market_of(one).left for one in questions if one["question"] == market.name), [])
         orders, prices, troubles = self._plan(market, await self._profit_of_ruled_out(market))
         has_raced = False
@@ -293,7 +293,7 @@ class Maker:
         paid_out = [symbol for symbol in market.symbols if symbol not in market.left and symbol not in self._positions]
         for symbol in paid_out:
             if symbol not in self._profits:
-                events = await _read(self._client.settlements, account=self._account, symbol=symbol)
+                events = await self._read(self._client.settlements, account=self._account, symbol=symbol)
                 if not events and events.complete_from:
                     return None
                 self._profits[symbol] = Decimal(events[-1]["profit"] if events else 0)
@@ -306,13 +306,25 @@ class Maker:
             async with asyncio.timeout(LEASE_S):
                 await self._lease.submit([{"op": "cancel_all"}])
                 is_sure = all(market.in_doubt_until < self._lease.renewed_at for market in self._markets.values())
-                if is_sure and not await _read(self._client.orders, account=self._account):
+                if is_sure and not await self._read(self._client.orders, account=self._account):
                     await self._lease.release()
                     return
         self._tell(f"some quotes may be left; the exchange cancels them within {GUARD_S} s")
 
+    async def _read(self, read: Callable[..., Awaitable[_Answer]], **filters: object) -> _Answer:
+        """Reads nothing older than the last answer, also at a node that lags. It waits out a rate limit."""
+        while True:
+            try:
+                return await read(**filters, at_least=self._client.log_index)
+            except ProblemError as problem:
+                if problem.code != "rate_limited":
+                    raise
+                await asyncio.sleep(problem.retry_after_s or _REST_S)
+
     async def _read_positions(self) -> None:
-        self._positions = {one["symbol"]: one for one in await _read(self._client.positions, account=self._account)}
+        self._positions = {
+            one["symbol"]: one for one in await self._read(self._client.positions, account=self._account)
+        }
 
     def _held(self, market: _Market) -> dict[str, tuple[Decimal, Decimal]]:
         """The quantity and the amount paid, for each symbol that the account has traded."""
@@ -341,17 +353,6 @@ class Maker:
             if cause not in market.troubles:
                 self._tell(f"{market.name}: {sentence}")
         market.troubles = troubles
-
-
-async def _read(read: Callable[..., Awaitable[_Answer]], **filters: object) -> _Answer:
-    """Reads the latest state, also at a node that lags. It waits for a rate limit, since a book may be empty."""
-    while True:
-        try:
-            return await read(**filters, consistency="linearizable")
-        except ProblemError as problem:
-            if problem.code != "rate_limited":
-                raise
-            await asyncio.sleep(problem.retry_after_s or _REST_S)
 
 
 def _market_of(question: Question) -> _Market:

@@ -51,9 +51,11 @@ class Network(RaftbookClient):
     delays_orders = False
     delayed = ()
     is_over_rate = False
+    executed_at = 0
 
     async def positions(self, **options):
         """Every second read meets the rate limit. That of the node runs in real time."""
+        assert options["at_least"] >= self.executed_at  # Otherwise a node that lags could answer.
         self.is_over_rate = not self.is_over_rate
         if self.is_over_rate:
             raise ProblemError(429, "rate_limited", "too many requests", retry_after_s=0.001)
@@ -69,6 +71,7 @@ class Network(RaftbookClient):
         for command in commands:
             await between(command)
             reports += await super().submit_many([command], **options)
+            self.executed_at = reports[-1]["log_index"]
         return reports
 
 
@@ -184,11 +187,12 @@ async def test_only_trades_move_the_prices_and_a_fill_before_the_cancel_counts()
         venue.network.between = before_the_cancel
         await maker.step()
         assert venue.prices["Q"] == {"Q-A": "0.62", "Q-B": "0.19", "Q-C": "0.19"}
-        orders = await venue.orders()
+        orders, log_index = await venue.orders(), venue.admin.log_index
         for _ in range(3):
             await asyncio.sleep(5)
             await maker.step()
         assert await venue.orders() == orders
+        assert venue.admin.log_index == log_index + 3  # Its signs of life.
         await venue.admin.clear_book("RAIN")
         await maker.step()
         assert await venue.top("RAIN") == ["0.49", "0.51"]
@@ -293,15 +297,15 @@ async def test_it_stays_within_limits():
 
 
 async def test_a_question_waits_for_money_and_the_others_go_on():
-    async with open_venue(funds=300) as venue:
-        for name, words in (("Q", "deposit 355.00 USD"), ("Q-A", "name its question, Q"), ("ACME", "no open question")):
+    async with open_venue(funds=250) as venue:
+        for name, words in (("Q", "deposit 405.00 USD"), ("Q-A", "name its question, Q"), ("ACME", "no open question")):
             with pytest.raises(RaftbookError, match=words):
                 await venue.started(name)
         maker = await venue.started()
-        await venue.admin.add_question("NEW", ["A", "B"], title="Which?", quote_asset="USD")
+        await venue.admin.add_question("NEW", title="Yes or no?", quote_asset="USD")
         for _ in range(2):
             await maker.step()
         assert ([*venue.prices], venue.said("too little money")) == (["RAIN", "TEMP"], 2)
         await venue.admin.deposit("alice", "USD", 1000, reference="2")
         await maker.step()
-        assert [*venue.prices] == ["RAIN", "TEMP", "Q", "NEW"]
+        assert [*venue.prices] == ["RAIN", "TEMP", "NEW", "Q"]
