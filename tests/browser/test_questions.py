@@ -274,3 +274,42 @@ async def test_an_instance_without_keys_a_broken_trade_a_halt_and_an_idle_page(t
             await page.clock.run_for(1000)
             await page.request.get(f"{own}/healthz")  # Meanwhile, the page gets its answers.
         assert 1 <= len(requests) <= 3, requests
+
+
+@pytest.mark.long
+async def test_a_double_tap_sells_nothing_and_a_new_fee_stops_a_bet(url, page):
+    enter(url, contract("TWICE"), *quotes("TWICE"), order("alice", "buy", "5", "TWICE", "0.40"))
+    await open_with_key(page, f"{url}/questions#TWICE", "trader")
+    await offer(page, "No", "1", "You have a bet on Yes")
+    await page.evaluate("""for (const id of ["bet-note", "bet-send"])
+        document.getElementById(id).dispatchEvent(new MouseEvent("click", {detail: 1, cancelable: true}))""")
+    await expect(page.locator("#told")).to_be_hidden()
+    await press(page, "Close")
+
+    await offer(page, "Yes", "2", "Stake 2.00, get 5.00")
+    enter(url, {"op": "set_fees", "symbol": "TWICE", "account": "alice", "taker_fee": "10"})
+    await page.tap("#bet-send")
+    await expect(page.locator("#told")).to_contain_text("Nothing was bet")
+    await press(page, "Back to the bet")
+    await expect(page.locator("#bet-summary")).to_have_text("Stake 1.76, get 4.00 if Yes")
+    assert bet_of_alice(url, "TWICE") == [(5, 2)]
+
+
+@pytest.mark.long
+async def test_a_void_question_leaves_a_debt_and_a_damaged_link_is_told(url, page):
+    enter(url, question("VOID"), question("NEXT"), *quotes("VOID"), deposit("dora", "4", "start"))
+    enter(
+        url,
+        order("dora", "buy", "10", "VOID", "0.40"),
+        {"op": "settle_question", "question": "VOID", "winner": "yes"},
+        {**deposit("dora", "10", "out"), "op": "withdraw"},
+        {"op": "correct_question", "question": "VOID", "void": True, "allow_debt": True, "explanation": "Unclear"},
+    )
+    await open_with_key(page, f"{url}/questions#/mine", "operator")
+    await page.fill("#who-name", "dora")
+    await press(page, "Switch")
+    await expect(page.locator("#shown")).to_contain_text("You owe money")
+    for name, text in (("VOID", "Void: "), ("VOID", "Payout5.00"), ("%E0<b>", "no such question"), ("NEXT", "no bets")):
+        await page.goto(f"{url}/questions#{name}")
+        await expect(page.locator("#shown")).to_contain_text(text)
+    await offer(page, "Yes", "1", "You owe 5.00 USD")
