@@ -16,7 +16,7 @@ const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", opt
 /** No answer can have this name. */
 const VOID = "(void)";
 /** @type {Field} */
-const TITLE = { name: "title", label: "Question", placeholder: "Will it rain on 1 May?", required: true, dir: "auto", isWide: true };
+const TITLE = { name: "title", label: "Title", placeholder: "Will it rain on 1 May?", required: true, dir: "auto", isWide: true };
 /** @type {Field} */
 const RULES = { name: "rules", label: "Rules", hint: "what decides it, and when it is void", rows: 4, dir: "auto", isWide: true };
 
@@ -24,7 +24,7 @@ const RULES = { name: "rules", label: "Rules", hint: "what decides it, and when 
 export async function addQuestion(venue) {
   await ask(venue, {
     title: "Add a question",
-    text: "It trades at once. You can edit the question and its rules later, but not its answers.",
+    text: "It trades at once. You can edit its title and its rules later, but not its answers.",
     fields: [
       TITLE,
       { name: "answers", label: "Answers", hint: "one on each line; none for yes or no", rows: 3, dir: "auto", isWide: true },
