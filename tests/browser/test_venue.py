@@ -482,7 +482,7 @@ async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list
 
 async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str, page: Page):
     await open_with_key(page, f"{venue}/admin", "operator")
-    typed = {"CITY": "New York, over 1,000 km, 東京", "TOWN": f"Paris, Texas\n{TITLE}\n", "HAIL": "Yes, No"}
+    typed = {"CITY": "New York, over 1,000 km, 東京", "TOWN": f"Paris, Texas\n{TITLE}\n", "GALE": "Yes, No"}
     for name, answers in typed.items():
         await press(page, "Add question")
         await page.select_option("[name=quote_asset]", "USD")
@@ -496,18 +496,18 @@ async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str
             deadline="2100-01-01T12:00",
         )
     await expect(page.locator("tr[data-key=TOWN-A2]")).to_contain_text(TITLE)
-    await press(page.locator("tr[data-key=HAIL]"), "Edit")
-    await send(page, "Save", title="Hail?")
-    await page.goto(f"{venue}/admin#settle/HAIL")
+    await press(page.locator("tr[data-key=GALE]"), "Edit")
+    await send(page, "Save", title="Gale?")
+    await page.goto(f"{venue}/admin#settle/GALE")
     await press(page, "Choose the winner")
     await page.get_by_label("No", exact=True).check()
     await press(page, "Preview")
     await send(page, "Settle")
     with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
-        city, town, hail = map(client.question, typed)
+        city, town, gale = map(client.question, typed)
     assert [one["text"] for one in city["answers"]] == ["New York", "over 1,000 km", "東京"]
     assert [one["text"] for one in town["answers"]] == ["Paris, Texas", TITLE]
-    assert (hail["yes_no"], hail["title"], hail["winner"], hail["rules"]) == (True, "Hail?", "NO", f"{TITLE}\nA vote.")
-    await page.goto(f"{venue}/#HAIL")
-    await expect(page.locator("#about-title")).to_contain_text("Hail? (edited ")
-    assert hail["end_time"] == await page.evaluate("new Date(2100, 0, 1, 12).getTime()") * 10**6
+    assert (gale["yes_no"], gale["title"], gale["winner"], gale["rules"]) == (True, "Gale?", "NO", f"{TITLE}\nA vote.")
+    await page.goto(f"{venue}/#GALE")
+    await expect(page.locator("#about-title")).to_contain_text("Gale? (edited ")
+    assert gale["end_time"] == await page.evaluate("new Date(2100, 0, 1, 12).getTime()") * 10**6
