@@ -2,7 +2,7 @@
 
 from decimal import Decimal
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftbook.maker import rule
@@ -10,6 +10,7 @@ from raftbook.maker import rule
 TRADES = st.lists(st.tuples(st.integers(0, 63), st.sampled_from(["buy", "sell"]), st.integers(1, 12)), max_size=8)
 
 
+@example(1, 3, "0.01", "1", 0, [(0, "sell", 1)])
 @given(
     st.sampled_from([1, 2, 3, 9]),
     st.sampled_from([3, 100, 10**6]),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import signal
 import subprocess
@@ -167,7 +168,13 @@ def test_traders_end_at_ctrl_c(tmp_path):
 
 def test_the_maker_ends_at_ctrl_c(tmp_path):
     arguments = "maker", "--all", "--subsidy=9", "--account=maker"
-    with served_node() as url, raftbook.connect(url) as client:
+
+    def tick(node):
+        """The maker waits for log time, which stands still in this node."""
+        node.pass_time(10**8)
+        asyncio.get_running_loop().call_later(0.1, tick, node)
+
+    with served_node(prepare=tick) as url, raftbook.connect(url) as client:
         client.add_asset("PLAY", 2)
         client.deposit("maker", "PLAY", 100, reference="1")
         client.add_question("Q", ["A", "B"], title="Which?", quote_asset="PLAY")
