@@ -35,9 +35,15 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
     case.body = as_written(case.body)
     if case.path == "/v1/ledger":  # Only a key for one account can leave it out.
         case.query = {"account": "alice", **(case.query or {})}
+    for body in case.body if isinstance(case.body, list) else [case.body]:
+        payer = body.get("from_account") if isinstance(body, dict) else None
+        if isinstance(payer, str) and payer == body.get("to_account"):  # A payment needs two accounts.
+            body["to_account"] = "bob" if payer == "alice" else "alice"
     query = case.query
     if not query:
         return
+    if query.keys() & {"symbol", "question"}:
+        query.pop("ended", None)
     if "at_least" in query:
         query.pop("consistency", None)
     if query.keys() & {"at_least", "cursor"}:

@@ -196,7 +196,8 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
 
 def _appends_s(cluster: SimulatedCluster) -> float:
     """The time that tiny appends need for the node that lags most. An observer gets one append a round trip."""
-    settings, applied = cluster.settings, min(node.state.index for node in cluster.members)
+    # Not only the members: the command that adds a node may still be under way.
+    settings, applied = cluster.settings, min(node.state.index for node in cluster.running)
     lacking_bytes = sum(len(one.entry or b"") for index, one in cluster.checks.decided.items() if index > applied)
     appends = 2 * lacking_bytes // settings.raft.append_limit_bytes  # On average, an append is at least half full.
     return appends * (2 * settings.delay_s[1] + settings.sync_s[1])
