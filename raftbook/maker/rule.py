@@ -123,7 +123,7 @@ def ladder(
     best = bisect_left(range(ticks), terms.min_lots, key=lots_up_to)
     offered = 0
     for level in range(min(terms.levels, ticks - best)):
-        step = best + max(level, (ticks - 1 - best) * level**2 // max(1, terms.levels - 1) ** 2)
+        step = best + max(level, (ticks - 1 - best) * level**2 // (LEVELS - 1) ** 2)
         price = price_at(step)
         lots = min(min(lots_up_to(step), room) - offered, terms.max_lots, terms.max_notional // price)
         if lots >= terms.min_lots and lots * price >= terms.min_notional:

@@ -42,7 +42,7 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
     query = case.query
     if not query:
         return
-    if query.keys() & {"symbol", "question"}:
+    if query.keys() & {"symbol", "question", "all"}:
         query.pop("ended", None)
     if "at_least" in query:
         query.pop("consistency", None)

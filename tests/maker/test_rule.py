@@ -32,3 +32,9 @@ def test_the_cash_covers_the_cost_and_every_result(answers, subsidy, tick, lot, 
             cash += quantity * (sign * (price + 2) - min(price + 2, -1 - price) * fee / 100)
         assert max(sold if answers > 1 else [0, *sold]) - cash <= subsidy
         assert rule.covered_liquidity([*map(float, sold)], float(subsidy + cash), full) == full
+
+
+def test_a_limit_of_orders_takes_the_farthest_ones_away():
+    contract = {"floor_price": "0", "cap_price": "1", "tick_size": "0.01", "lot_size": "1"}
+    few, full = ([*rule.ladder(rule.terms_of(contract, 0, levels), 0, 144, Decimal(0), "sell")] for levels in (2, 12))
+    assert few == full[:2]

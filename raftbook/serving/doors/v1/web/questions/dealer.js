@@ -106,7 +106,11 @@ export class Dealer {
         const { timestamp, log_index: index } = (await this.#api.get(`/v1/tickers?symbol=${encodeURIComponent(symbol)}&consistency=linearizable`)).document;
         if (timestamp / 1e6 > expiredAtMs) return { order: (await this.#api.get(`/v1/orders/by-client-id/${encodeURIComponent(account)}/${id}?at_least=${index}`)).document };
       } catch (error) {
-        if (error instanceof Refused && error.code === "unknown_order") return { reason: "not_sent" };
+        if (error instanceof Refused && error.code === "unknown_order") {
+          // The exchange forgets ended orders in time, for example while a phone sleeps.
+          if (clusterClock.now() > expiredAtMs + 600_000) throw error;
+          return { reason: "not_sent" };
+        }
       }
       await pause(2_000);
     }

@@ -142,7 +142,8 @@ export class Sheet {
     let [summary, action] = ["", waits ? "Leave an order" : `Bet on ${word}`];
     if (deal !== undefined) {
       const { offer, terms: { costs: { quote } } } = deal;
-      if (deal.kind === "sale") action = `Sell it for ${showAmount(offer.payout - offer.cost, quote)}`;
+      const held = this.#wallet().held(this.contract.instrument);
+      if (deal.kind === "sale") action = `Sell ${offer.quantity === held || offer.quantity === -held ? "it" : "a part"} for ${showAmount(offer.payout - offer.cost, quote)}`;
       else summary = `Stake ${money(offer.cost, quote)}, get ${money(offer.payout, quote)} if ${word}`;
     }
     this.#form.dataset.side = side;
@@ -207,9 +208,14 @@ export class Sheet {
     this.#name(contract);
     byId("bet-again").hidden = true;
     this.#tell("wait", "One moment …", "");
-    const told = await work();
-    this.#isBusy = false;
-    this.#tell(...told);
+    /** @type {Parameters<Tell>} */
+    let told = ["wait", "The outcome is not known", "Look at My bets before you try again."];
+    try {
+      told = await work();
+    } finally {
+      this.#isBusy = false;
+      this.#tell(...told);
+    }
   }
 
   /** @param {NoticeKind} kind @param {string} title @param {string} text */

@@ -55,7 +55,7 @@ export function stateOf({ status, document }) {
 /** @param {Topic} topic */
 function stateOfTopic(topic) {
   if (!isDecided(topic)) return topic.first.status === "ended" ? "Closed, waiting for the result" : stateOf(topic.first);
-  if (topic.detail?.yes_no && topic.detail.status === "void") return "Void: Yes and No each get half of their payout";
+  if (topic.detail?.yes_no && topic.detail.status === "void") return "Void: Yes and No share the payout";
   return topic.group?.status === "void" ? "Void: the answers share the payout" : (topic.group?.winners?.length ?? 0) > 1 ? "Tied: the winners share the payout" : "Decided";
 }
 
