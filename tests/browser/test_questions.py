@@ -237,6 +237,9 @@ async def test_a_bet_goes_through_once_when_the_leader_dies_under_it(tmp_path, p
         cluster.kill(leader)
         await told(page, "You staked 6.40 USD")
         assert bet_of_alice(other, "OVER") == [(-10, Decimal("6.4"))]
+        await offer(page, "No", "3.20", "Stake 3.20, get 5.00 if No")
+        await page.tap("#bet-send")
+        await told(page, "You staked 3.20 USD")
         await page.get_by_role("link", name=TITLE).tap()
         await page.locator("#trend canvas").first.wait_for()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
-from raftbook.engine import ClearBook, RaiseLevel
+from raftbook.engine import ClearBook, CorrectQuestion, RaiseLevel
 from raftbook.vocabulary import encode_entry, split_entry
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 from tests.engine.adjustment_flow import AdjustmentFlow
@@ -125,6 +125,16 @@ def adjustments_log() -> Log:
         live = [order for order in exchange.orders() if order.symbol in SYMBOLS]
         commands = flow.commands(now, live, {symbol: exchange.statuses[symbol] for symbol in SYMBOLS})
         writer.write(now, sessions.around(now, (*commands, *adjustments.commands(exchange)), exchange.sessions))
+    rare = """
+        asset EUR decimals=2
+        question CUP answers ANN BEN quote=EUR
+        yuri deposits 20 EUR ref=d
+        zoe deposits 20 EUR ref=d
+        yuri buy 2 CUP-ANN @ 0.40 id=y
+        zoe sell 2 CUP-ANN @ 0.40 id=z
+        question CUP won_by BEN
+    """
+    writer.write(now, (*map(parse_command, rare.strip().splitlines()), CorrectQuestion("CUP", "a recount", "ANN")))
     return writer.log("adjustments")
 
 

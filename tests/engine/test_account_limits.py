@@ -120,7 +120,7 @@ def test_a_long_command_lets_the_leader_send_heartbeats(order, command):
 
 
 class TestSnapshot:
-    def exchange(self):
+    def exchange(self, level=NEWEST_LEVEL):
         return exchange_after(
             ACME,
             "account_limits max_open_orders=5",
@@ -128,6 +128,7 @@ class TestSnapshot:
             "account_limits alice allowance=10",
             "alice sell 3 ACME @ 9 display=1 id=a",
             "carl buy 1 ACME @ 9 id=c",
+            level=level,
         )
 
     def test_it_has_the_limits_and_what_is_used(self):
@@ -148,9 +149,7 @@ class TestSnapshot:
         ],
     )
     def test_it_names_what_is_wrong(self, alteration, complaint):
-        exchange = self.exchange()
-        snapshot = exchange.to_snapshot()
-        snapshot[0] -= exchange.feature_level - ACCOUNT_LIMITS_LEVEL
+        snapshot = self.exchange(ACCOUNT_LIMITS_LEVEL).to_snapshot()
         exec(alteration, {"snapshot": snapshot, "limits": snapshot[15][0], "used": snapshot[15][1]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)

@@ -28,7 +28,7 @@ from raftbook.engine import (
 from raftbook.engine.state.order import OrderList
 from raftbook.engine.state.terms import Tail, tail_with
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.records import AccountRecord, AdjustmentRecord, NodeRecord
+from raftbook.vocabulary.records import AccountRecord, AdjustmentRecord, NodeRecord, Wording
 from raftbook.vocabulary.types import DAY_NS, AdjustmentType
 from tests.engine.exchanges import (
     backed_exchange,
@@ -486,6 +486,7 @@ class TestCheck:
             ("exchange.adjustments.add(records[0]._replace(adjustment_id=2))", "a trade that happened is taken back"),
             ("change('PLAIN', max_position=5)", "only an instrument with assets limits positions"),
             ("change('RACE-BEN', question='CUP')", "an answer is a contract that is named after its question"),
+            ("exchange.catalog.wordings['RACE'] = yes_no", "the texts of a question fit its contracts"),
             ("ann.settlement_price = 1", "the results add up to 1, or are all 0"),
             ("ann.settled_positions.pop()", "the positions of a settlement add up to zero"),
             ("exchange.books['GOLD'].listing.settlement.exposures.clear()", "orders of each account are added up"),
@@ -516,7 +517,7 @@ class TestCheck:
             listing.instrument = listing.instrument._replace(**changes)
 
         names = {"exchange": exchange, "records": exchange.adjustments.records, "change": change}
-        exec(broken, names | {"ann": exchange.books["RACE-ANN"].listing.contract})
+        exec(broken, names | {"ann": exchange.books["RACE-ANN"].listing.contract, "yes_no": Wording("RACE", True)})
         with pytest.raises(AssertionError, match=f"broken invariant: .*{invariant}"):
             exchange.check()
 

@@ -8,6 +8,7 @@ import threading
 import time
 import weakref
 from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -153,8 +154,9 @@ class TestLogWriter:
     async def test_no_work_follows_a_failed_write_of_the_loop(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
-        writer = make_writer(wal)
-        writer.worker.put = lambda _work: pytest.fail("the thread got work")
+        writer = make_writer(
+            wal, worker=SimpleNamespace(block=WorkerThread().block, start=pytest.fail, put=pytest.fail)
+        )
         wal.append(1, 1, b"entry")
         disk.error_after["sync"] = 0
         with pytest.raises(StorageError):
