@@ -134,7 +134,8 @@ def adjustments_log() -> Log:
         zoe sell 2 CUP-ANN @ 0.40 id=z
         question CUP won_by BEN
     """
-    writer.write(now, (*map(parse_command, rare.strip().splitlines()), CorrectQuestion("CUP", "a recount", "ANN")))
+    writer.write(now, [parse_command(line) for line in rare.strip().splitlines()])
+    writer.write(now, [CorrectQuestion("CUP", "a recount", "ANN")])
     return writer.log("adjustments")
 
 
