@@ -306,12 +306,13 @@ class RaftbookClient:
             TypeError: `commands` is not a list of commands.
         """
         documents = self._documents(commands)
-        if not documents:
-            return []
+        return await self._deliver(documents, float(wait_s)) if documents else []
+
+    async def _deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:
         await self._choose_node()
         submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s, self._lines)
         with self._leader.sending() as reported:
-            reports = await submitting.deliver(documents, wait_s=float(wait_s))
+            reports = await submitting.deliver(documents, wait_s=wait_s)
             reported(reports[-1])
         return reports
 
