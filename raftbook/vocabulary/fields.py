@@ -198,7 +198,8 @@ def schema(kind: Kind) -> Meta:
     assert isinstance(kind, Accounts), kind
     account = {"type": "string", "pattern": pattern_of(IDENTIFIER_PATTERN.pattern)}
     several = {"items": account, "maxItems": MOST_ACCOUNTS_OF_KEY, "uniqueItems": True}
-    return Meta(extra_json_schema={"anyOf": [{"const": [ALL_ACCOUNTS]}, several]})
+    every = {"items": {"const": ALL_ACCOUNTS}, "maxItems": 1}
+    return Meta(extra_json_schema={"allOf": [{"anyOf": [every, several]}]})  # A bare `anyOf` would hide the type.
 
 
 def pattern_of(full_match: str) -> str:

@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from raftbook.sandbox import Sandbox
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
-from tests.binance.clients.environments import CLIENTS, EXAMPLES, PYTHON, Client
+from tests.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON, Client
 from tests.binance.clients.isolation import environment_of_client
 from tests.support.documented_commands import steps_of
 from tests.system.chaos.capabilities import command_in_namespaces
@@ -42,6 +43,18 @@ def run(script: str, folder: Path, *programs: Path, **variables: str) -> str:
     ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     return ended.stdout
+
+
+def test_a_client_that_is_generated_from_openapi_trades_and_reads_errors(tmp_path):
+    need(GENERATOR)
+    (tmp_path / "settings.yml").write_text("post_hooks: []")  # They only format the code.
+    script = shutil.copy(Path(__file__).with_name("use_generated_client.py"), tmp_path)
+    with Sandbox() as sandbox:
+        options = ("--url", f"{sandbox.url}/openapi.json", "--meta", "none", "--config", "settings.yml")
+        generate = (GENERATOR.python.with_name(GENERATOR.package), "generate", *options)
+        told = subprocess.run(generate, cwd=tmp_path, capture_output=True, text=True, check=True).stderr
+        assert told.count("WARNING") == told.count("Unsupported content type application/cbor") > 0, told
+        subprocess.run([GENERATOR.python, script, sandbox.url], check=True)
 
 
 def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):

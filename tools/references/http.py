@@ -146,9 +146,7 @@ def _problems(operation: Json) -> dict[str, list[str]]:
     for status, response in operation["responses"].items():
         content = response.get("content", {}).get("application/problem+json")
         if content is not None:
-            parts = content["schema"].get("allOf", [content["schema"]])
-            properties = [part.get("properties", {}).get("code", {}) for part in parts]
-            found[status] = [code for part in properties for code in part.get("enum", [])]
+            found[status] = content["schema"]["properties"]["code"]["enum"]
     return found
 
 
@@ -205,8 +203,6 @@ def _type(schema: Json) -> str:
         if union in schema:
             kinds = [_type(member) for member in schema[union] if member.get("type") != "null"]
             return " or ".join(dict.fromkeys(kinds))
-    if "allOf" in schema:
-        return _type(schema["allOf"][0])
     if schema.get("type") == "array":
         if "prefixItems" in schema:
             return "[" + ", ".join(_type(item) for item in schema["prefixItems"]) + "]"

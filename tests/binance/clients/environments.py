@@ -103,10 +103,12 @@ CLIENTS: Final = (
     Client("nautilus_trader", "1.231.0"),
     Client("cryptofeed", "3.0.1", needs_tls=True, signs_with=None),
 )
+GENERATOR: Final = Client("openapi-python-client", "0.29.1")
+"""It makes a client of raftbook's own API, and needs another typer than raftbook."""
 
 
 def install_missing(*, long: bool) -> None:
-    missing = [client for client in CLIENTS if not client.is_installed and (long or not client.is_long)]
+    missing = [one for one in (*CLIENTS, GENERATOR) if not one.is_installed and (long or not one.is_long)]
     if missing:
         FOLDER.mkdir(parents=True, exist_ok=True)
         BUILD_SETTINGS.write_text("[build_ext]\nparallel = 2\n")

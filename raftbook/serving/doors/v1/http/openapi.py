@@ -61,6 +61,11 @@ def _having(*fields: str) -> Json:
     return {"required": list(fields), "properties": {field: {"not": {"type": "null"}} for field in fields}}
 
 
+def _rule(**choices: list[Json]) -> Json:
+    """A rule between fields. Generators of clients would take a bare `oneOf` or `anyOf` for a union of types."""
+    return {"allOf": [choices]}
+
+
 _ONE_END: Final = _having("not_after", "valid_for_s")
 """No command has both of these fields, which are two ways to say when it ends."""
 
@@ -144,14 +149,16 @@ class _Schemas:
         self.problem = schemas[1]
         self._of_kind = list(zip(kinds, schemas[2:], strict=True))
         for name, fields in _EITHER.items():
-            self.components[name]["oneOf"] = [*map(_having, fields)]
+            self.components[name] |= _rule(oneOf=[*map(_having, fields)])
         # An order of a list has at most one size. Only an exit may have none.
         sized = {"anyOf": [*map(_having, _SIZES)]}
         self.components["ListOrderForm"]["not"] = {"anyOf": [_having(*two) for two in combinations(_SIZES, 2)]}
-        self.components["NewListForm"]["anyOf"] = [
-            {"properties": {"orders": {"items": sized}}},
-            {"properties": {"orders": {"prefixItems": [sized]}, "list_type": {"enum": ["oto", "otoco"]}}},
-        ]
+        self.components["NewListForm"] |= _rule(
+            anyOf=[
+                {"properties": {"orders": {"items": sized}}},
+                {"properties": {"orders": {"prefixItems": [sized]}, "list_type": {"enum": ["oto", "otoco"]}}},
+            ]
+        )
         for form in FORMS.values():
             self.components[form.__name__]["not"] = _ONE_END
         for component in self.components.values():
@@ -176,7 +183,7 @@ class _Schemas:
         in_path = set(route.param_convertors)
         if in_path & _ORDER_IDS:
             in_path |= _ORDER_IDS
-            del schema["oneOf"]
+            del schema["allOf"]
         schema["properties"] = {name: kind for name, kind in schema["properties"].items() if name not in in_path}
         schema["required"] = [name for name in schema["required"] if name not in {*in_path, "op"}]
         return schema
@@ -189,6 +196,8 @@ def _write_constants(component: Json) -> None:
             del schema["default"]
         if isinstance(schema.get("enum"), list) and len(schema["enum"]) == 1:
             schema["const"] = schema.pop("enum")[0]
+        if isinstance(schema.get("const"), bool):
+            schema["type"] = "boolean"  # Without it, openapi-python-client writes invalid Python.
 
 
 def _operation(route: EndpointRoute, schemas: _Schemas, *, requires_keys: bool) -> Json:
@@ -226,10 +235,13 @@ def _paragraphs(docstring: str) -> str:
 
 
 def _parameter(parameter: Parameter, place: str, limits: LimitsConfig) -> Json:
-    schema = dict(parameter.schema)
+    """The default is in words only. Generated clients would send it, and some parameters exclude each other."""
+    schema, description = dict(parameter.schema), parameter.description
+    if "default" in schema:
+        description += f" Default: `{schema.pop('default')}`."
     if parameter.limit is not None:
         schema["maximum"] = getattr(limits, parameter.limit)
-    described: Json = {"name": parameter.name, "in": place, "description": parameter.description, "schema": schema}
+    described: Json = {"name": parameter.name, "in": place, "description": description, "schema": schema}
     return {**described, "required": True} if parameter.required else described
 
 
@@ -253,7 +265,7 @@ def _header(description: str, schema: Json | None = None) -> Json:
 
 
 def _problem(status: int, codes: tuple[str, ...], schemas: _Schemas) -> Json:
-    schema = {"allOf": [schemas.problem, {"properties": {"status": {"const": status}, "code": {"enum": list(codes)}}}]}
+    schema = {**schemas.problem, "properties": {"status": {"const": status}, "code": {"enum": list(codes)}}}
     problem: Json = {
         "description": f"{phrase_of(status)}: {_listed(codes)}",
         "content": {"application/problem+json": {"schema": schema}},
