@@ -15,6 +15,7 @@ from raftbook.client import documents
 from raftbook.client.arguments import NumberLike, TimeLike
 from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.forms import FORMS
+from raftbook.sandbox.memory.exchange import MemoryExchange, in_memory
 from raftbook.vocabulary.commands import COMMANDS
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ _STANDARD: Final = frozenset(
     ]
 )
 """Names in annotations that are Python's own."""
-_PARSED: Final = frozenset(["Voters"])
+_PARSED: Final = frozenset(["Voters", "Config"])
 """Parsed forms that a method accepts beside their text. Users pass the text."""
 _NAME: Final = re.compile(r"(?<![\w.\"])(?:asyncio\.)?([A-Z]\w+)")
 """A type in an annotation, but not one of another library, such as httpx.Headers."""
@@ -68,7 +69,7 @@ def render() -> str:
         lines += [f"## {title}", ""]
         lines += [line for name, thing in group.items() for line in _section(name, thing)]
         if group is clients:
-            lines += _commands()
+            lines += [*_section("in_memory", in_memory), *_section("MemoryExchange", MemoryExchange), *_commands()]
     return "\n".join(lines)
 
 
@@ -92,7 +93,7 @@ def _section(name: str, thing: Any) -> Iterator[str]:
     if typing.is_typeddict(thing) or issubclass(thing, tuple):
         yield from (_words(thing), "", *_fields(thing), "")
     else:
-        if types_in(_annotations(thing.__init__)) == []:  # Others are created by a client.
+        if thing is not MemoryExchange and not types_in(_annotations(thing.__init__)):  # Functions create the others.
             yield from _signature(name, thing.__init__)
         yield from (_words(thing), "")
         for base in thing.__bases__:

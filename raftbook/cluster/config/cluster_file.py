@@ -63,10 +63,10 @@ _SINGLE: Final[Mapping[str, type[Struct]]] = {
 }
 
 
-def load_config(path_or_name: str | Path, environ: Mapping[str, str]) -> Config:
+def load_config(path_or_name: str | Path, environ: Mapping[str, str], *, defaults: Mapping[str, object] = {}) -> Config:
     """The configuration in that file, or the shipped one of that name ("local-3"); `environ` is the environment."""
     text, folder = read_named(path_or_name, shipped_configs(), kind="configuration")
-    return parse_config(text, file=str(path_or_name), environ=environ, folder=folder)
+    return parse_config(text, file=str(path_or_name), environ=environ, folder=folder, defaults=defaults)
 
 
 def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, kind: str) -> tuple[str, Path]:
@@ -82,12 +82,15 @@ def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, 
     return read_text(shipped[file], file), Path()
 
 
-def parse_config(text: str, *, file: str, environ: Mapping[str, str], folder: Path = Path()) -> Config:
+def parse_config(
+    text: str, *, file: str, environ: Mapping[str, str], folder: Path = Path(), defaults: Mapping[str, object] = {}
+) -> Config:
     """The configuration that `text` (TOML) and `environ` give; `file` is what error messages call the text.
 
-    The paths in it are relative to `folder`.
+    The paths in it are relative to `folder`. `defaults` stand in for the tables that it leaves out.
     """
     document = parse_document(text, file=file, environ=environ, known_tables=Config.__struct_fields__)
+    document = document._replace(tables={**defaults, **document.tables})
     _check_variables(environ)
     single: dict[str, tuple[Any, Table]] = {name: document.table(name, kind) for name, kind in _SINGLE.items()}
     nodes = document.list_of_tables("nodes", NodeConfig)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from datetime import timedelta
 from decimal import Decimal, InvalidOperation
 from functools import partial
 from itertools import islice
 from math import isfinite
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from raftbook.client.arguments import CommandLike, NumberLike, TimeLike, checked_commands, shortened, texts, times
 from raftbook.client.blocking import Blocking, SyncClient
@@ -29,46 +30,95 @@ START: Final = "2026-01-01T00:00:00Z"
 _END_NS: Final = 9 * 10**18
 """In 2255. Times have 64 bits, and commands must be able to name later ones."""
 _NS_PER_S: Final = 10**9
+_SHORTEST_STEP_NS: Final = 10**6
+_OPTIONAL_TABLES: Final = {
+    "cluster": {"name": "in-memory"},
+    "nodes": [{"id": "n1", "peer_address": "127.0.0.1:2", "api_address": "127.0.0.1:1"}],
+}
 
 
 class MemoryExchange(SyncClient):
     """The blocking client of an exchange that lives in this object. `raftbook.in_memory` describes it."""
 
     _runner: InlineLoop
+    _original: MemoryClient
 
     def __init__(
-        self, config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+        self,
+        config: str | Path | Config = "spot",
+        *,
+        start: TimeLike = START,
+        traders: bool = False,
+        seed: int = 0,
+        step_s: float | timedelta | None = None,
     ) -> None:
-        loaded = config if isinstance(config, Config) else load_config(config, {})
+        loaded = config if isinstance(config, Config) else load_config(config, {}, defaults=_OPTIONAL_TABLES)
         start_ns = int(times(start=start)["start"])
         if not 0 < start_ns <= _END_NS:
             raise ValueError(f"start: expected a time between 1970 and 2255; got {shortened(start)}")
+        step_ns = None if step_s is None else _nanoseconds("step_s", step_s, _SHORTEST_STEP_NS)
+        if step_ns is not None and not traders:
+            raise ValueError("step_s: it says how often the traders act; add traders=True, or leave it out")
         loop = InlineLoop()
-        self._service = loop.call(lambda: MemoryService(loaded, start_ns))
-        self._market = loop.call(lambda: Market(self._service, plain(seed))) if traders else None
-        Blocking.__init__(self, loop, MemoryClient(self._service))
+        service = loop.call(lambda: MemoryService(loaded, start_ns))
+        self._market = loop.call(lambda: Market(service, plain(seed), step_ns)) if traders else None
+        self._open(loop, service, MemoryClient(service))
+
+    def _open(self, loop: InlineLoop, service: MemoryService, client: MemoryClient) -> None:
+        self._service = service
+        if self._market is not None:
+            service.after_commands = partial(self._market.refill, service)
+        Blocking.__init__(self, loop, client)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """For `copy.deepcopy` and `pickle`. The copy executes the log again, and so gets the history too."""
+
+        def state() -> dict[str, Any]:
+            service = self._service
+            service.check_whole()
+            return vars(self) | {
+                "_runner": None,
+                "_service": (service.config, service.log_time_now, tuple(service.log)),
+                "_market": deepcopy(self._market),
+                "_original": self._original.saved(),
+            }
+
+        return self._runner.call(state)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        loop = InlineLoop()
+        service = loop.call(lambda: MemoryService(*state["_service"]))
+        self._open(loop, service, MemoryClient(service, *state["_original"]))
+
+    def __copy__(self) -> Self:
+        """A shallow copy is another client of the same exchange."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        return other
 
     def close(self) -> None:
         """Ends all feeds and sessions, and frees the history. A second call does nothing."""
         super().close()
-        self._service.history.close()
+        self._service.close()
 
     def advance(self, seconds: float | timedelta) -> None:
         """Moves the clock of the exchange forward. Orders expire, schedules take their steps, and new candles begin.
 
-        The traders act meanwhile. The longer the time, the coarser their steps.
+        The traders act meanwhile, every `step_s` of `in_memory`. Without that, a longer time has coarser steps.
         """
-        until_ns = self.log_time_now + _nanoseconds(seconds)
-        if until_ns > _END_NS:
-            raise ValueError(f"seconds: {seconds} would move the clock beyond the year 2255")
-        if self._market is not None:
-            for step_ns in self._market.steps_until(until_ns):
-                self._runner.call(partial(self._pass_time, step_ns))
-                self._runner.call(self._market.step)
-        self._runner.call(partial(self._pass_time, until_ns))
+        with self._runner.lock:
+            until_ns = self.log_time_now + _nanoseconds("seconds", seconds)
+            if until_ns > _END_NS:
+                raise ValueError(f"seconds: {seconds} would move the clock beyond the year 2255")
+            if self._market is not None:
+                for step_ns in self._market.steps_between(self.log_time_now, until_ns):
+                    self._runner.call(partial(self._pass_time, step_ns))
+                    self._runner.call(partial(self._market.step, self._service))
+            self._runner.call(partial(self._pass_time, until_ns))
 
     def _pass_time(self, until_ns: int) -> None:
-        if until_ns > self.log_time_now:  # Another thread may have gone further.
+        if until_ns > self.log_time_now:
             self._runner.pass_time((until_ns - self.log_time_now) / _NS_PER_S)
             self._service.pass_time(until_ns)
 
@@ -78,8 +128,8 @@ class MemoryExchange(SyncClient):
         A receipt counts only what happened before its time, and the latest commands have the time of the clock.
         """
         if before is None:
-            before = self.log_time_now + 1
-            self._runner.call(partial(self._pass_time, before))
+            self.advance(1e-9)
+            before = self.log_time_now
         return super().balance_receipt(account, before=before)
 
     def set_price(self, symbol: str, price: NumberLike) -> None:
@@ -93,7 +143,9 @@ class MemoryExchange(SyncClient):
             number = Decimal(str(plain(price)))
         except InvalidOperation:
             raise ValueError(f"price: expected a number such as 54000; got {shortened(price)}") from None
-        self._runner.call(partial(self._market.set_price, texts(symbol=symbol)["symbol"].replace("/", ""), number))
+        self._runner.call(
+            partial(self._market.set_price, self._service, texts(symbol=symbol)["symbol"].replace("/", ""), number)
+        )
 
     def pipeline(
         self,
@@ -111,25 +163,34 @@ class MemoryExchange(SyncClient):
             position += len(some)
 
 
-def _nanoseconds(given: object) -> int:
+def _nanoseconds(name: str, given: object, least_ns: int = 0) -> int:
     seconds = given.total_seconds() if isinstance(given, timedelta) else plain(given)
     if isinstance(seconds, bool) or not isinstance(seconds, int | float | Decimal):
-        raise TypeError(f"seconds: expected a number or a timedelta; got {shortened(given)}")
-    if not isfinite(seconds) or seconds < 0:
-        raise ValueError(f"seconds: expected 0 or more, since the clock only moves forward; got {seconds}")
+        raise TypeError(f"{name}: expected a number or a timedelta; got {shortened(given)}")
+    if not isfinite(seconds) or seconds * _NS_PER_S < least_ns:
+        raise ValueError(f"{name}: expected {least_ns / _NS_PER_S:g} seconds or more; got {seconds}")
     return round(Decimal(str(seconds)) * _NS_PER_S)
 
 
 def in_memory(
-    config: str | Path | Config = "spot", *, start: TimeLike = START, traders: bool = False, seed: int = 0
+    config: str | Path | Config = "spot",
+    *,
+    start: TimeLike = START,
+    traders: bool = False,
+    seed: int = 0,
+    step_s: float | timedelta | None = None,
 ) -> MemoryExchange:
     """Returns a new exchange that needs no process, socket or file. It has the methods of `raftbook.connect()`.
 
     `config` is the path of a configuration, or the name of a built-in one. All that it lists is there at once.
-    The clock begins at `start`, and only `advance` moves it. The same calls give the same answers.
+    It needs no `[cluster]` or `[[nodes]]`. The clock begins at `start`, and only `advance` moves it.
+    The same calls give the same answers.
 
     With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.
+    With `step_s`, they act every so many seconds, so the market does not depend on how you move the clock.
+
+    `copy.deepcopy` and `pickle` give an independent exchange with the same future, without open feeds and sessions.
 
     Raises ConfigError if the configuration is not valid.
     """
-    return MemoryExchange(config, start=start, traders=traders, seed=seed)
+    return MemoryExchange(config, start=start, traders=traders, seed=seed, step_s=step_s)

@@ -3,25 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator, Sequence
-from itertools import count
-from typing import Final
-from urllib.parse import unquote, urlencode
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
 
 import httpx
 import msgspec
-from starlette.types import Message, Scope
 
 from raftbook.client.client import RaftbookClient
+from raftbook.client.submitting import Delivery, encoded
 from raftbook.client.transport.answers import Answer, answer_of, refusal
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams
 from raftbook.errors import UnreachableError
+from raftbook.sandbox.memory.calls import Calls
 from raftbook.sandbox.memory.service import NODE, MemoryService
-from raftbook.security.signing import STREAM_TARGET
-from raftbook.serving.process.node_app import NodeApp
-from raftbook.serving.server.conversation import IS_HANDSHAKE, Begin
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.serving.server.conversation import Begin
+from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Report
 
 URL: Final = f"http://{NODE.api_address}"
 
@@ -30,9 +35,32 @@ _LENGTH_BYTES: Final = {126: 2, 127: 8}
 
 
 class MemoryClient(RaftbookClient):
-    def __init__(self, service: MemoryService) -> None:
+    """No answer is lost, and there is no other node. So it sends each request once."""
+
+    def __init__(self, service: MemoryService, id_count: int = 0, log_index: int = 0) -> None:
         super().__init__(URL, transport=httpx.AsyncBaseTransport())
-        self._http = self._link = _Link(service)
+        self._http = self._link = _Link(service, id_count)
+        self._nodes.learn(())
+        self._nodes.heard(log_index)
+
+    def saved(self) -> tuple[int, int]:
+        """The arguments with which the client of a copy goes on."""
+        return self._link.id_count, self.log_index
+
+    async def _deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:  # noqa: ARG002
+        calls = self._link.calls_at(self._nodes.current)
+        status, log_index, _, body = await calls.call("POST", "/v1/commands", (), encoded(documents))
+        if status != 200:
+            problem = refusal(URL, status, body)
+            raise Delivery(documents).outcome_unknown(str(problem)) if may_have_been_taken(problem) else problem
+        self._nodes.heard(log_index or 0)
+        reports: list[Report] = msgspec.json.decode(body)
+        return reports
+
+    async def _ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
+        answer = await self._link.request(self._nodes.current, "GET", path, parameters, timeout_s=wait_s)
+        self._nodes.heard(answer.log_index)
+        return answer
 
     def _streams(self, *, wants_binary: bool = False) -> Streams:  # noqa: ARG002 (there are no bytes to save)
         return _Streams(self._link, self._nodes, "json", self._learn_cluster)
@@ -49,68 +77,71 @@ class _Clock(ClusterClock):
         return self._service.log_time_now
 
 
+class _Headers(httpx.Headers):
+    """Finds a header in a dictionary, whose names are in lower case. httpx takes longer for that than a whole read."""
+
+    def __init__(self, by_name: dict[str, str]) -> None:
+        self._by_name = by_name
+
+    def get(self, key: str, default: Any = None) -> Any:
+        return self._by_name.get(key.lower(), default)
+
+    def __contains__(self, key: Any) -> bool:
+        return key.lower() in self._by_name
+
+    def __getattr__(self, name: str) -> Any:
+        """The other methods of httpx get their attributes when they first need them."""
+        super().__init__(object.__getattribute__(self, "_by_name"))
+        return object.__getattribute__(self, name)
+
+
 class _Link(HttpExchange):
     """Its ids are the same in each run."""
 
-    def __init__(self, service: MemoryService) -> None:
+    def __init__(self, service: MemoryService, id_count: int) -> None:
         super().__init__(Authenticator(None), None, httpx.AsyncBaseTransport())
-        numbers = count(1)
-        self.new_id = lambda: f"cl-{next(numbers):024x}"
+        self.id_count = id_count
+        self.new_id = self._next_id
         self.clock = _Clock(service)
-        self._service = service
-        self._app = NodeApp(service)
-        self._app.desk.slices.may_fork = False  # The process is the caller's, and nobody else waits for the loop.
+        self._calls = Calls(service)
+        self._headers = {
+            "content-type": JSON,
+            NODE_HEADER.lower(): service.origin,
+            CLUSTER_HEADER.lower(): quote(service.config.cluster.name),
+            CLUSTER_ID_HEADER.lower(): service.cluster_id,
+        }
 
-    async def _request(
-        self,
-        url: str,
-        method: str,
-        path: str,
-        parameters: dict[str, str],
-        content: bytes | None,
-        timeout_s: float,  # noqa: ARG002 (no answer is lost)
-    ) -> Answer:
-        start, *parts = await self.call(url, {"method": method}, path, urlencode(parameters), content or b"")
-        return answer_of(url, start["status"], httpx.Headers(start["headers"]), _body_of(parts))
+    def _next_id(self) -> str:
+        self.id_count += 1
+        return f"cl-{self.id_count:024x}"
 
-    async def call(self, url: str, scope: Scope, path: str, query: str = "", body: bytes = b"") -> list[Message]:
-        """The messages of the answer, as ASGI has them."""
+    def calls_at(self, url: str) -> Calls:
         if url != URL:
             raise UnreachableError(f"an exchange in memory cannot reach {url}; use raftbook.connect() for a cluster")
-        self._service.check_whole()
-        path, _, given_query = path.partition("?")
-        answer: list[Message] = []
+        return self._calls
 
-        async def receive() -> Message:
-            return {"type": "http.request", "body": body}
-
-        async def send(message: Message) -> None:
-            answer.append(message)
-
-        request = {
-            "type": "http",
-            "scheme": "http",
-            "path": unquote(path),
-            "raw_path": path.encode(),
-            "query_string": (query or given_query).encode(),
-            "headers": [(b"content-type", b"application/json")] if body else [],
-        }
-        await self._app({**request, **scope}, receive, send)
-        return answer
-
-
-def _body_of(parts: list[Message]) -> bytes:
-    return b"".join([part["body"] for part in parts])
+    async def request(
+        self, url: str, method: str, path: str, parameters: dict[str, str], content: bytes | None = None, **_: float
+    ) -> Answer:
+        texts = tuple(zip(parameters, map(str, parameters.values()), strict=True))
+        status, log_index, own, body = await self.calls_at(url).call(method, path, texts, content or b"")
+        headers = {**self._headers, LOG_TIME_HEADER.lower(): str(self.clock.now_ns())}
+        for name, value in own.items():
+            headers[name.lower()] = value
+        if log_index is not None:
+            headers[LOG_INDEX_HEADER.lower()] = str(log_index)
+        return answer_of(url, status, _Headers(headers), body)
 
 
 class _Streams(Streams):
     http: _Link
 
     async def _connect(self, url: str) -> StreamConnection:
-        start, *parts = await self.http.call(url, {"method": "GET", IS_HANDSHAKE: True}, STREAM_TARGET)
-        if "begin" not in start:
-            raise refusal(url, start["status"], _body_of(parts))
-        return _Connection(url, self.http, start["begin"])
+        opened = await self.http.calls_at(url).open_stream()
+        if isinstance(opened, tuple):
+            status, _, _, body = opened
+            raise refusal(url, status, body)
+        return _Connection(url, self.http, opened)
 
 
 class _Connection(StreamConnection):

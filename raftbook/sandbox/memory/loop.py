@@ -3,15 +3,17 @@
 Nothing outside it can bring an answer. So when a call waits, the loop's clock jumps to the next timer. That clock is
 only for timeouts and pauses: the exchange has its own. The usual loop of asyncio would open sockets.
 """
+# ruff: noqa: SLF001 (an event loop needs these parts of asyncio)
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]  # `signal` wraps it in enums, which take as long as an order.
 import asyncio
-import signal
+import sys
 import threading
-from collections.abc import Coroutine, Iterator
+from collections import deque
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 from raftbook.client.blocking import Runner
@@ -23,26 +25,58 @@ LONGEST_WAIT_S: Final = 120.0
 
 
 class _Loop(asyncio.BaseEventLoop):
-    """Stops when `awaited` is done and nothing is ready to run. It is its own selector."""
+    """It is its own selector. `settle` replaces `run_forever`, whose turns take longer than most calls."""
+
+    _ready: deque[asyncio.Handle]
+    _scheduled: list[asyncio.TimerHandle]
+    _thread_id: int | None
+    _run_once: Callable[[], None]
+    _asyncgen_firstiter_hook: Callable[[object], None]
+    _asyncgen_finalizer_hook: Callable[[object], None]
 
     def __init__(self) -> None:
         super().__init__()
         self._selector = self
         self._clock_resolution = 1e-4  # After years, a float no longer has nanoseconds.
         self.now = 0.0
-        self.awaited: asyncio.Task[Any] | None = None
-        self.gives_up_at = 0.0
 
     def time(self) -> float:
         return self.now
 
-    def select(self, timeout: float | None) -> None:
-        if timeout == 0:
-            return
-        if self.awaited is None or self.awaited.done() or timeout is None or self.now > self.gives_up_at:
-            self.stop()
-        else:
-            self.now += timeout
+    def settle(self, awaited: asyncio.Task[Any] | None) -> None:
+        """Runs until nothing is ready or due, and `awaited` is done or would wait for ever."""
+        ready, gives_up_at = self._ready, self.now + LONGEST_WAIT_S
+        # In a notebook, another loop runs in this thread. It stands still during the call, as during any other one.
+        outer, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        caller = None if outer is None else asyncio.current_task(outer)
+        if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
+            asyncio._leave_task(outer, caller)
+        try:
+            self._thread_id = threading.get_ident()
+            sys.set_asyncgen_hooks(self._asyncgen_firstiter_hook, self._asyncgen_finalizer_hook)
+            asyncio._set_running_loop(self)
+            while True:
+                while ready:
+                    handle = ready.popleft()
+                    if not handle._cancelled:
+                        handle._run()
+                if not self._scheduled:
+                    return
+                timer = self._scheduled[0]
+                if not timer._cancelled and timer.when() >= self.now + self._clock_resolution:
+                    if awaited is None or awaited.done() or self.now > gives_up_at:
+                        return
+                    self.now = timer.when()
+                self._run_once()
+        finally:
+            self._thread_id = None
+            sys.set_asyncgen_hooks(*hooks)
+            asyncio._set_running_loop(outer)
+            if outer is not None and caller is not None:
+                asyncio._enter_task(outer, caller)
+
+    def select(self, _timeout: float | None) -> None:
+        """It never waits."""
 
     def _process_events(self, _events: None) -> None:
         """There are no sockets."""
@@ -54,27 +88,28 @@ class _Loop(asyncio.BaseEventLoop):
         """It holds nothing that must be closed."""
 
 
-@contextmanager
-def _ctrl_c_afterwards() -> Iterator[None]:
+class _CtrlCAfterwards:
     """Ctrl-C waits for the end of the block, so that it leaves no command half done. A second one does not wait."""
-    usual = signal.getsignal(signal.SIGINT)
-    if not callable(usual) or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    is_pressed = False
 
-    def note(*_: object) -> None:
-        nonlocal is_pressed
-        is_pressed = True
-        signal.signal(signal.SIGINT, usual)
+    _is_pressed = False
 
-    signal.signal(signal.SIGINT, note)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, usual)
-        if is_pressed:
-            usual(signal.SIGINT, None)
+    def __enter__(self) -> None:
+        self._usual = _signal.getsignal(_signal.SIGINT)
+        try:
+            if callable(self._usual):
+                _signal.signal(_signal.SIGINT, self._note)
+        except ValueError:  # Only the main thread gets signals.
+            self._usual = None
+
+    def _note(self, *_: object) -> None:
+        self._is_pressed = True
+        _signal.signal(_signal.SIGINT, self._usual)
+
+    def __exit__(self, *_: object) -> None:
+        if callable(self._usual):
+            _signal.signal(_signal.SIGINT, self._usual)
+            if self._is_pressed:
+                self._usual(_signal.SIGINT, None)
 
 
 class InlineLoop(Runner):
@@ -82,7 +117,8 @@ class InlineLoop(Runner):
 
     def __init__(self) -> None:
         self._loop = _Loop()
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
+        """Hold it to keep other threads out between two calls."""
 
     @property
     def is_running(self) -> bool:
@@ -90,22 +126,22 @@ class InlineLoop(Runner):
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
         """Raises TimeoutError if `work` would wait for ever."""
-        with self._lock, _ctrl_c_afterwards():
+        with self.lock, _CtrlCAfterwards():
             if self._loop.is_closed() or self._loop.is_running():
                 work.close()
                 if self._loop.is_running():
                     raise RuntimeError("the exchange cannot be called while it runs, as from a condition of wait_until")
                 raise RuntimeError("this exchange is closed; create another one with raftbook.in_memory()")
-            task = self._loop.create_task(work)
+            task = asyncio.Task(work, loop=self._loop)
             try:
-                self._settle(task)
+                self._loop.settle(task)
             except BaseException:
                 task.cancel()
                 raise
             if task.done():
                 return task.result()
             task.cancel()
-            self._settle(task)
+            self._loop.settle(task)
             raise TimeoutError(
                 "nothing more has happened, and in memory nothing happens while you wait; submit a command or call "
                 "advance() first"
@@ -124,24 +160,9 @@ class InlineLoop(Runner):
         self._loop.now += duration_s
 
     def stop(self) -> None:
-        with self._lock:
+        with self.lock:
             if self.is_running:
                 for task in asyncio.all_tasks(self._loop):
                     task.cancel()
-                self._settle(None)
+                self._loop.settle(None)
                 self._loop.close()
-
-    def _settle(self, awaited: asyncio.Task[Any] | None) -> None:
-        # In a notebook, another loop runs in this thread. It stands still during the call, as during any other one.
-        outer = asyncio._get_running_loop()  # noqa: SLF001 (asyncio exports it for other loops)
-        caller = None if outer is None else asyncio.current_task(outer)
-        self._loop.awaited, self._loop.gives_up_at = awaited, self._loop.now + LONGEST_WAIT_S
-        if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
-            asyncio._leave_task(outer, caller)  # noqa: SLF001 (as above)
-        try:
-            asyncio._set_running_loop(None)  # noqa: SLF001 (as above)
-            self._loop.run_forever()
-        finally:
-            asyncio._set_running_loop(outer)  # noqa: SLF001 (as above)
-            if outer is not None and caller is not None:
-                asyncio._enter_task(outer, caller)  # noqa: SLF001 (as above)

@@ -18,14 +18,17 @@ from raftbook.sandbox.memory.service import MemoryService
 
 _ORIGIN: Final = "traders"
 _STEP_NS: Final = 10**9
-"""The shortest step, which is that of the sandbox."""
+"""The shortest step by default, which is that of the sandbox."""
 _MOST_STEPS: Final = 150
 
 
 class Market:
-    """The maker quotes at once. Raises ConfigError if the configuration has no money for the traders."""
+    """The maker quotes at once. Raises ConfigError if the configuration has no money for the traders.
 
-    def __init__(self, service: MemoryService, seed: object) -> None:
+    It holds only plain values and not the service, so it can be copied.
+    """
+
+    def __init__(self, service: MemoryService, seed: object, step_ns: int | None) -> None:
         config = service.config
         pairs = pairs_of(config.instruments)
         if not pairs:
@@ -34,33 +37,32 @@ class Market:
             )
         values = values_of(pairs, {})
         check_supply(config.assets, values)
-        self._service = service
-        self._exchange = service.state.exchange
         self._traders = Traders(values, seed)
         self._refills = Refills(self._traders, pairs)
         self._prices = Prices(pairs, values, seed)
         self._first_prices = self._prices.all()
         self._stepped_at = service.log_time_now
-        service.execute(self._traders.opening(self._exchange), _ORIGIN)
+        self._step_ns = step_ns
+        service.execute(self._traders.opening(service.state.exchange), _ORIGIN)
         for symbol, price in self._first_prices.items():
-            self._follow(symbol, price)
-        service.after_commands = self._refill
+            self._follow(service, symbol, price)
 
-    def _refill(self) -> None:
-        if commands := self._refills.due(self._exchange):
-            self._service.execute(commands, _ORIGIN)
+    def refill(self, service: MemoryService) -> None:
+        if commands := self._refills.due(service.state.exchange):
+            service.execute(commands, _ORIGIN)
 
-    def steps_until(self, until_ns: int) -> Iterator[int]:
-        """The times of the next steps. The longer the time, the longer the steps: 4 in a minute, and 30 in an hour."""
-        began_at = self._service.log_time_now
-        if until_ns - self._stepped_at >= _STEP_NS and until_ns > began_at:
+    def steps_between(self, began_at: int, until_ns: int) -> Iterator[int]:
+        """The times of the next steps. Without a fixed step, a minute has 4 of them, and an hour has 30."""
+        if self._step_ns is not None:
+            yield from range(self._stepped_at + self._step_ns, until_ns + 1, self._step_ns)
+        elif until_ns - self._stepped_at >= _STEP_NS and until_ns > began_at:
             count = min(_MOST_STEPS, math.ceil(math.sqrt((until_ns - began_at) / _STEP_NS) / 2))
             yield from (began_at + (until_ns - began_at) * number // count for number in range(1, count + 1))
 
-    def step(self) -> None:
+    def step(self, service: MemoryService) -> None:
         """The prices wander for the time since the last step, the quotes follow, and the taker trades."""
-        exchange, traders = self._exchange, self._traders
-        duration_ns, self._stepped_at = self._service.log_time_now - self._stepped_at, self._service.log_time_now
+        exchange, traders = service.state.exchange, self._traders
+        duration_ns, self._stepped_at = service.log_time_now - self._stepped_at, service.log_time_now
         for symbol in self._first_prices:
             price = self._prices.of(symbol)
             if (fair := traders.fair_price(exchange, symbol, price)) != price:
@@ -71,27 +73,27 @@ class Market:
             last = exchange.books[symbol].last_price or wanted
             # A long step stands for many trades. They would have filled the orders on the way, and triggered the stops.
             if duration_ns > _STEP_NS and traders.orders(exchange, symbol).first_of_users(last, wanted) != wanted:
-                self._follow(symbol, price)
+                self._follow(service, symbol, price)
             if commands := traders.live(exchange, symbol, wanted):
-                self._service.execute(commands, _ORIGIN)
+                service.execute(commands, _ORIGIN)
 
-    def set_price(self, symbol: str, price: Decimal) -> None:
+    def set_price(self, service: MemoryService, symbol: str, price: Decimal) -> None:
         """Other symbols follow, so that cross rates agree. Raises ProblemError."""
-        check_symbol(symbol, self._exchange.instruments)
+        check_symbol(symbol, service.state.exchange.instruments)
         if symbol not in self._first_prices:
             detail = f"{symbol} has no traders; they trade only the instruments of the configuration with both assets"
             raise ProblemError(404, "unknown_symbol", detail)
-        instrument = next(one for one in self._service.config.instruments if one.symbol == symbol)
+        instrument = next(one for one in service.config.instruments if one.symbol == symbol)
         target = checked_price(price, instrument, self._first_prices[symbol])
-        self._move(symbol, target)
+        self._move(service, symbol, target)
         for other, wanted in self._prices.move(symbol, target).items():
-            self._follow(other, wanted)
+            self._follow(service, other, wanted)
 
-    def _follow(self, symbol: str, price: float) -> None:
+    def _follow(self, service: MemoryService, symbol: str, price: float) -> None:
         with contextlib.suppress(ProblemError):  # It is halted, for example.
-            self._move(symbol, price)
+            self._move(service, symbol, price)
 
-    def _move(self, symbol: str, price: float) -> None:
-        target = units_of(price, self._exchange.instruments[symbol])
-        for commands in self._traders.move(lambda: self._exchange, symbol, target):
-            self._service.execute(commands, _ORIGIN)
+    def _move(self, service: MemoryService, symbol: str, price: float) -> None:
+        target = units_of(price, service.state.exchange.instruments[symbol])
+        for commands in self._traders.move(lambda: service.state.exchange, symbol, target):
+            service.execute(commands, _ORIGIN)

@@ -67,12 +67,14 @@ class MemoryService:
     draining = storage_full = awaits_handover = False
     has_joined = ready = reaches_majority = True
 
-    def __init__(self, config: Config, start_ns: int) -> None:
+    def __init__(self, config: Config, now_ns: int, log: Sequence[bytes] = ()) -> None:
+        """With the `log` of another service, it becomes a copy of that."""
         self.jobs = Jobs()
         limits = replace(config.limits, key_requests_per_s=0, address_requests_per_s=0)
         self.config = replace(config, nodes=(NODE,), limits=limits, security=SecurityConfig(), binance=BinanceConfig())
         self.clock = asyncio.get_running_loop().time
-        self.log_time_now = start_ns
+        self.log_time_now = now_ns
+        self.log: list[bytes] = []
         self.submissions = self.cluster = self
         self.state = StateMachine()
         self.history = MemoryHistory(lambda: self.state)
@@ -82,11 +84,24 @@ class MemoryService:
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
         """Called when commands of the user have been executed. The maker refills the book then."""
+        for entry in log:
+            self._append(entry)
+        if not log:
+            self._found(config)
+        self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
+
+    def _found(self, config: Config) -> None:
         # Time may stand still here, and then a used allowance would never come back.
-        founding = (*config.founding_commands_at(start_ns), SetAccountLimits(max_open_orders=0, allowance=0))
+        founding = (*config.founding_commands_at(self.log_time_now), SetAccountLimits(max_open_orders=0, allowance=0))
         key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
         self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
-        self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
+
+    def close(self) -> None:
+        """Frees the past at once. The service is part of cycles, which the garbage collector finds only much later."""
+        self.history.close()
+        self.log.clear()
+        self._publisher = Publisher(0)
+        self.feed.restore(self.state.exchange, self.state.index)
 
     # The log.
 
@@ -95,7 +110,7 @@ class MemoryService:
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
         encoded = tuple([encode_command(command, not_after) for command in commands])
         result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
-        while self.state.exchange.has_unfinished_work:
+        while self.state.exchange.has_unfinished_work:  # A leader would log these entries soon.
             self._apply([])
         return result
 
@@ -113,9 +128,13 @@ class MemoryService:
             )
 
     def _apply(self, runs: Sequence[RawRun]) -> EntryResult:
+        return self._append(encode_entry(self.log_time_now, runs))
+
+    def _append(self, entry: bytes) -> EntryResult:
         self.check_whole()
-        index, entry = self.state.index + 1, encode_entry(self.log_time_now, runs)
+        index = self.state.index + 1
         self._is_applying = True
+        self.log.append(entry)
         result = self.state.apply(index, entry)
         self._publisher.executed(result, self.state.watermarks)
         self._feed_keeper.executed(result)
@@ -123,8 +142,6 @@ class MemoryService:
         for observer in (self._publisher, self._feed_keeper, self.history):
             observer.applied(index)
         self._is_applying = False
-        while runs and self.state.exchange.has_unfinished_work:  # A leader would log these entries soon.
-            self._apply([])
         return result
 
     def _last_sequence(self, origin: str) -> int:

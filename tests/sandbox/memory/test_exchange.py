@@ -12,6 +12,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from operator import methodcaller
+from random import Random
 
 import httpx
 import numpy as np
@@ -21,7 +23,7 @@ from msgspec.structs import replace
 import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster_file import load_config
-from raftbook.errors import ConfigError, ProblemError, UnreachableError
+from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sandbox.memory.history import MemoryHistory
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
@@ -78,6 +80,66 @@ async def test_a_strategy_gets_the_answers_of_a_node_also_while_a_loop_runs(exch
         for step in STRATEGY:
             assert timeless(step(exchange)) == timeless(await step(client))
     assert asyncio.current_task() is not None
+
+
+def random_calls(random, count):
+    def pick(*usual, rare):
+        return rare if random.random() < 0.06 else random.choice(usual)
+
+    for number in range(count):
+        symbol, account = pick("BTCUSDT", rare="BTC/USD"), pick("alice", "bob", rare="alcie")
+        price, earlier = pick(99, 100, "101.5", None, rare=0.001), f"c{random.randint(0, number)}"
+        order = {"account": account, "price": price, "quantity": pick(0.01, "0.02", rare=-1)}
+        order |= {"client_order_id": pick(f"c{number}", rare=earlier), "valid_for_s": pick(None, 9, rare=0)}
+        others = [
+            methodcaller("cancel", account, client_order_id=earlier),
+            methodcaller("replace", account, client_order_id=earlier, price=price),
+            methodcaller("submit_many", [{"op": "nwe"}, {**ORDER, **order}] * random.choice((1, 2, 3))),
+            methodcaller("submit_once", [{**ORDER, **order}], wait_s=random.choice((2, 10**6))),
+            methodcaller("deposit", random.choice((account, earlier)), "BTC", 1, reference=earlier),
+            methodcaller("book", symbol, depth=random.choice((None, 1, -1)), level=random.choice((2, 3))),
+            methodcaller("order", account=account, client_order_id=earlier),
+            methodcaller(random.choice(("orders", "fills", "ledger", "balances")), account=account),
+            methodcaller("trades", symbol, limit=random.randrange(3)),
+            methodcaller("get", random.choice(("/v1/bok", "/v1/commands", "/v1/assets")), {"limt": "1"}),
+        ]
+        yield random.choice([methodcaller(side, symbol, **order) for side in ("buy", "sell") * 3] + others)
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 12))])
+async def test_random_calls_get_the_answers_and_the_errors_of_a_node(seed):
+    async def outcome(call, client):
+        try:
+            answer = call(client)
+            return timeless(await answer if asyncio.iscoroutine(answer) else answer)
+        except ProblemError as problem:
+            return problem.status, problem.code, problem.detail, problem.members
+
+    spot = load_config("spot", {})
+    config = replace(spot, limits=replace(spot.limits, max_commands_per_request=4))
+    async with RaftbookClient(transport=httpx.ASGITransport(NodeApp(MemoryNode(config)))) as client:
+        with raftbook.in_memory(config) as exchange:
+            for call in random_calls(Random(seed), 150):
+                assert await outcome(call, exchange) == await outcome(call, client), call
+            own, of_node = exchange.get("/v1/fills", {"limit": "1"}), await client.get("/v1/fills", {"limit": "1"})
+            assert own.document
+            assert {*own.headers} == {*of_node.headers} - {"vary", "content-length", "x-request-id"}
+            assert own.log_index == int(own.headers["Raftbook-Log-Index"]) == exchange.node()["applied_index"]
+
+
+def test_a_failure_after_the_execution_is_an_unknown_outcome(exchange):
+    exchange._service.after_commands = lambda: 1 / 0
+    with pytest.raises(OutcomeUnknownError):
+        exchange.submit(ORDER)
+    assert len(exchange.orders()) == 1
+
+
+def test_only_a_node_needs_a_cluster_and_nodes_in_its_configuration():
+    path = PROJECT_FOLDER / "examples" / "simulations" / "market.toml"
+    with raftbook.in_memory(path) as exchange:
+        assert exchange.buy("GOOD", 1, price=5)["status"] == "accepted"
+    with pytest.raises(ConfigError, match=r"\[cluster\]"):
+        load_config(path, {})
 
 
 def test_two_exchanges_share_nothing_and_run_alike_without_process_socket_thread_or_file(monkeypatch, tmp_path):

@@ -107,11 +107,15 @@ class Router:
             for method in route.methods or ():
                 self._by_method.setdefault(method, []).append(route)
 
+    def find(self, scope: Scope) -> Route | None:
+        """Returns the route of a request, and notes it in the scope with the parameters in the path."""
+        return scope["route"] if _find_route(scope, self._by_method.get(scope["method"], ())) else None
+
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
         try:
-            if _find_route(scope, self._by_method.get(scope["method"], ())):
-                response = await scope["route"].endpoint(request)
+            if (route := self.find(scope)) is not None:
+                response = await route.endpoint(request)
             else:
                 _find_route(scope, self._routes)  # For the metrics.
                 response = _routing_problem(self._routes, request.method, scope["path"])

@@ -111,7 +111,7 @@ class Endpoint:
 
 
 class EndpointRoute(Route):
-    """The route of an endpoint, with its declaration."""
+    """The route of an endpoint, with its declaration, its handler and the parameters that it knows."""
 
     def __init__(self, declared: Endpoint, handler: Handler) -> None:
         async def answer(request: Request) -> Response:
@@ -132,7 +132,7 @@ class EndpointRoute(Route):
         super().__init__(declared.path, answer, methods=[declared.method])
         self.path = self.path_format
         known = by_name(*(PATH_PARAMETERS[name] for name in self.param_convertors), *declared.query)
-        self.declared = declared
+        self.declared, self.handler, self.known = declared, handler, known
 
 
 async def _let_in(request: Request, declared: Endpoint) -> None:

@@ -1,0 +1,133 @@
+"""Calls the handlers of the door /v1 without HTTP. Their answers are written as JSON, as a node writes them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import lru_cache, partial
+from typing import Final
+from urllib.parse import unquote, urlencode
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Scope
+
+from raftbook.errors import RaftbookError
+from raftbook.sandbox.memory.service import MemoryService
+from raftbook.security.signing import STREAM_TARGET
+from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.doors.callers import admit
+from raftbook.serving.doors.v1.door import Router, door_of_node
+from raftbook.serving.doors.v1.http.endpoint import Copy, EndpointRoute, Handler, HttpAnswer, Reading
+from raftbook.serving.doors.v1.reading.query import Query
+from raftbook.serving.server.conversation import IS_HANDSHAKE, Begin
+from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
+from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
+from raftbook.serving.server.formats.slices import pieces_of
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.execution import Report
+
+Parameters = tuple[tuple[str, str], ...]
+Reply = tuple[int, int | None, Mapping[str, str], bytes]
+"""The status, the log index, other headers and the body."""
+
+_TARGETS_KEPT: Final = 1_024
+"""A simulation repeats the same few requests, so their paths and parameters are read once."""
+
+
+class _Desk(NodeDesk):
+    """A node holds a single command for a turn of its loop, to enter it with those of others. Here are no others."""
+
+    def submit(
+        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
+    ) -> Coroutine[None, None, Sequence[Report]]:
+        if len(commands) > 1 or not wait_s:
+            return super().submit(caller, commands, wait_s, when_joined)
+        when_joined()
+        return self._service.submissions.submit(commands, wait_s=wait_s)  # The caller has no key to check.
+
+
+class Calls:
+    def __init__(self, service: MemoryService) -> None:
+        self._service = service
+        self._desk = _Desk(service)
+        self._desk.slices.may_fork = False  # The process is the caller's, and nobody else waits for the loop.
+        router = door_of_node(self._desk, service).app
+        assert isinstance(router, Router)
+        self._router = router
+        self._target = lru_cache(_TARGETS_KEPT)(self._read_target)
+
+    async def call(self, method: str, path: str, parameters: Parameters, body: bytes) -> Reply:
+        self._service.check_whole()
+        try:
+            scope, endpoint = self._target(method, path, parameters)
+            if endpoint is None:  # The router says what exists instead.
+                return _reply_of(await _messages_of(self._router, scope))
+            handler, query = endpoint
+            result = await handler(Request({**scope}, partial(_body_message, body)), query)
+            if type(result) is Copy:
+                result = HttpAnswer(result.make(), result.log_index())
+            elif type(result) is Reading:
+                result = await result.read()
+            if type(result) is HttpAnswer:
+                if has_parts(result.document):
+                    content = b"".join([one async for one in pieces_in_turns(result.document, JSON, self._desk.slices)])
+                else:
+                    content = b"".join(pieces_of(result.document, JSON))
+                return result.status, result.log_index, result.headers, content
+        except RaftbookError as error:
+            result = problem_response(problem_of(error))
+        except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
+            result = problem_response(unexpected(error, method=method, path=path))
+        assert isinstance(result, Response)
+        return _reply_of(await _messages_of(result, self._scope(method, path)))
+
+    async def open_stream(self) -> Begin | Reply:
+        """Returns what begins the conversation, or the refusal."""
+        self._service.check_whole()
+        messages = await _messages_of(self._router, {**self._scope("GET", STREAM_TARGET), IS_HANDSHAKE: True})
+        begin: Begin | None = messages[0].get("begin")
+        return begin or _reply_of(messages)
+
+    def _read_target(
+        self, method: str, path: str, parameters: Parameters
+    ) -> tuple[Scope, tuple[Handler, Query] | None]:
+        scope = self._scope(method, path, parameters)
+        route = self._router.find(scope)
+        return scope, (route.handler, Query(Request(scope), route.known)) if isinstance(route, EndpointRoute) else None
+
+    def _scope(self, method: str, path: str, parameters: Parameters = ()) -> Scope:
+        path, _, given_query = path.partition("?")
+        scope = {
+            "type": "http",
+            "http_version": "1.1",
+            "scheme": "http",
+            "method": method,
+            "path": unquote(path),
+            "raw_path": path.encode(),
+            "query_string": (urlencode(parameters) or given_query).encode(),
+            "headers": [(b"content-type", JSON.encode())],
+        }
+        admit(self._desk, scope)
+        return scope
+
+
+async def _body_message(body: bytes = b"") -> Message:
+    return {"type": "http.request", "body": body}
+
+
+async def _messages_of(app: ASGIApp, scope: Scope) -> list[Message]:
+    messages: list[Message] = []
+
+    async def send(message: Message) -> None:
+        messages.append(message)
+
+    await app(scope, _body_message, send)
+    return messages
+
+
+def _reply_of(messages: list[Message]) -> Reply:
+    start, *parts = messages
+    headers = {name.decode(): value.decode("latin-1") for name, value in start["headers"]}
+    return start["status"], None, headers, b"".join([part["body"] for part in parts])

@@ -1,0 +1,46 @@
+"""The examples for the exchange in memory, and a copy of one in another process."""
+
+from __future__ import annotations
+
+import copy
+import multiprocessing
+import re
+import runpy
+from concurrent.futures import ProcessPoolExecutor
+
+import gymnasium
+import pytest
+from gymnasium.utils.env_checker import check_env
+
+from tests.binance.clients.environments import EXAMPLES
+from tests.sandbox.memory.test_copies import future, used_exchange
+
+pytestmark = pytest.mark.system
+
+
+def run(name):
+    runpy.run_path(str(EXAMPLES / "simulations" / name), run_name="__main__")
+
+
+def test_traders_without_intelligence_get_almost_all_gains(monkeypatch, capsys):
+    monkeypatch.setattr("sys.argv", ["", "3"])
+    run("zero_intelligence.py")
+    assert 95 < float(re.search(r"3 seeds: mean (.*?)%", capsys.readouterr().out)[1]) <= 100
+
+
+@pytest.mark.filterwarnings("error")
+def test_the_environment_passes_the_check_of_gymnasium_and_can_look_ahead(capsys):
+    run("trading_env.py")
+    assert re.search(r"gains -?[1-9]", capsys.readouterr().out)
+    with gymnasium.make("Trading-v0") as env:
+        check_env(env.unwrapped)
+        env.reset(seed=2)
+        with copy.deepcopy(env) as ahead:
+            rewards = [ahead.step(action)[1] for action in (0, 1, 0, 0)]
+        assert rewards == [env.step(action)[1] for action in (0, 1, 0, 0)]
+        assert [*map(bool, rewards)] == [False, True, True, False]
+
+
+def test_an_exchange_has_the_same_future_in_a_spawned_process():
+    with used_exchange() as exchange, ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as worker:
+        assert worker.submit(future, exchange).result() == future(exchange)

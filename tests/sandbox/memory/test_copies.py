@@ -1,0 +1,92 @@
+"""A copy has the future of its original, and so has an exchange whose clock is moved in other steps."""
+
+from __future__ import annotations
+
+import copy
+import pickle
+
+import pytest
+from msgspec.structs import replace
+
+import raftbook
+from raftbook.cluster.config.cluster_file import load_config, shipped_configs
+
+
+def living(step_s):
+    spot = load_config("spot", {})
+    return raftbook.in_memory(replace(spot, instruments=spot.instruments[:1]), traders=True, seed=3, step_s=step_s)
+
+
+def used_exchange(step_s=1):
+    exchange = living(step_s)
+    exchange.advance(1.25)
+    exchange.buy("BTCUSDT", 0.5, account="alice")
+    exchange.fills()
+    exchange.buy("BTCUSDT", 0.1, price=50_000, account="alice", expire_time=exchange.log_time_now + 10**9)
+    exchange.sell("BTCUSDT", 0.1, trailing_percent=1, account="bob")
+    exchange.cancel_after("bob", 2)
+    exchange.set_account_limits(account="bob", max_open_orders=1)
+    exchange.advance(0.25)
+    return exchange
+
+
+def future(exchange):
+    seen = [exchange.log_time_now, exchange.log_index, exchange.collect("n1.1", 1, 3)]
+    assert exchange.buy("BTCUSDT", 0.1, price=50_000, account="bob")["status"] == "rejected"
+    exchange.advance(3)
+    assert exchange.orders(account="alice") == exchange.orders(account="bob") == []
+    exchange.deposit("alice", "USDT", 10**7, reference="more")
+    seen += exchange.buy("BTCUSDT", 20, account="alice"), exchange.book("BTCUSDT")
+    with exchange.feed("book", "BTCUSDT", from_sequence=5) as feed:
+        seen += next(feed), next(feed)
+    seen += exchange.fills(), exchange.candles("BTCUSDT"), exchange.ledger(account="alice"), exchange.usage()
+    return [*seen, exchange.balance_receipt("alice"), exchange.node(digest_at=2, state_digest=True)]
+
+
+def pickled(exchange):
+    return pickle.loads(pickle.dumps(exchange))
+
+
+@pytest.mark.parametrize(("copied", "step_s"), [(copy.deepcopy, None), (pickled, 1)])
+def test_a_copy_has_the_same_future_and_leaves_its_original_alone(copied, step_s):
+    with used_exchange(step_s) as original, original.local_book("BTCUSDT") as book:
+        before = book.depth()
+        with copied(original) as first, copied(first) as second:
+            futures = [future(first), future(second)]
+        assert book.depth() == before
+        assert futures == [future(original)] * 2
+    with pytest.raises(RuntimeError, match="closed"):
+        copied(original)
+
+
+def test_every_configuration_can_be_pickled():
+    for name in shipped_configs():
+        config = load_config(name, {})
+        assert pickled(config) == copy.deepcopy(config) == config
+
+
+def test_at_gives_a_client_of_the_same_exchange():
+    with raftbook.in_memory("single") as exchange:
+        other, before = exchange.at(exchange.url), exchange.log_time_now
+        other.advance(1)
+        assert exchange.log_time_now == before + 10**9
+
+
+def test_with_a_fixed_step_the_market_does_not_depend_on_how_the_clock_is_moved():
+    def watch(*steps):
+        with living(1.5) as exchange:
+            began = exchange.log_time_now
+            for seconds in steps:
+                exchange.advance(seconds)
+            assert {(one["timestamp"] - began) / 1e9 for one in exchange.trades("BTCUSDT")} == {0, 1.5, 3, 4.5}
+            return exchange.node(state_digest=True)
+
+    assert watch(4.5) == watch(*[0.1] * 45) == watch(1.499999999, 0, 2.000000001, 1)
+
+
+def test_a_step_that_cannot_work_is_refused():
+    for step_s in (0, -1, 1e-6, float("inf"), "1", True):
+        with pytest.raises((ValueError, TypeError), match=r"^step_s: expected"):
+            living(step_s)
+    with pytest.raises(ValueError, match="add traders=True"):
+        raftbook.in_memory(step_s=1)
