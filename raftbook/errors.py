@@ -55,6 +55,14 @@ class RaftbookError(Exception):
 
     code = "error"
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Lets a worker process pass the error on. Python would call `__init__` with the message alone."""
+        return _without_init, (type(self), *self.args), self.__dict__
+
+
+def _without_init(kind: type[RaftbookError], *arguments: object) -> RaftbookError:
+    return kind.__new__(kind, *arguments)
+
 
 class ConfigError(RaftbookError):
     code = "config_invalid"
@@ -279,6 +287,7 @@ class OutcomeUnknownError(RaftbookError):
 
     `positions` are their places in what the caller handed in, `client_order_ids` the ids to submit again. `reports`,
     where it is not empty, holds what is known of each of the commands: its report, which may be pending, or None.
+    From a pipeline, they begin at the first of the `positions`.
     """
 
     code = "outcome_unknown"

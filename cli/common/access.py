@@ -14,6 +14,7 @@ import json
 import os
 import shlex
 import stat
+import warnings
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
@@ -21,12 +22,12 @@ from urllib.parse import urlsplit
 
 import typer
 
-from cli.display.errors import WrongUsageError, tell
+from cli.display.errors import WrongUsageError, tell, tell_gap
 from raftbook.basics.systems import IS_WINDOWS
 from raftbook.errors import CertificateError, ConfigError, InvalidKeyError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
+    from raftbook.client import RaftbookClient, Table
 
 Answer = TypeVar("Answer")
 
@@ -223,6 +224,18 @@ async def _explain_certificate(error: UnreachableError, access: Access) -> None:
                 f"the certificate of {url} is not valid for {urlsplit(url).hostname}, only for {', '.join(hosts)}; "
                 "use one of these in --url"
             ) from error
+
+
+def read_table(access: Access, read: Callable[[RaftbookClient], Awaitable[Table[Answer]]]) -> Table[Answer]:
+    """As `talk`, for a list with --limit. Warns if the default limit has cut it, or if the history has a gap."""
+    from raftbook.client.tables import IncompleteWarning
+
+    with warnings.catch_warnings(action="ignore", category=IncompleteWarning):
+        rows = talk(access, read)
+    tell_gap(rows.complete_from)
+    if rows.warning is not None:
+        tell(f"warning: there are more than these {len(rows):,}; add --limit all, or a number")
+    return rows
 
 
 def talk(access: Access, conversation: Callable[[RaftbookClient], Awaitable[Answer]]) -> Answer:

@@ -182,6 +182,18 @@ def number(name: str, explanation: str, *, least: int = 1, metavar: str = "N", d
     return text(name, metavar, explanation, default=default, parser=whole_number(least))
 
 
+def limit(most: int) -> Any:
+    """The option --limit of a list. Its value is a number, "all" or None."""
+
+    def parse(value: str) -> int | str:
+        try:
+            return "all" if value.lower() == "all" else whole_number(1)(value)
+        except typer.BadParameter as error:
+            raise typer.BadParameter(f"{error.message}, or all") from None
+
+    return text("--limit", "N", f"List at most this many, up to {most}, or `all`. Default: 100.", parser=parse)
+
+
 def duration(name: str, explanation: str, *, metavar: str = "S", default: Any = None) -> Any:
     return text(name, metavar, explanation, default=default, parser=seconds)
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import secrets
 import shlex
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -92,10 +93,15 @@ def submit_and_report(
         op_of(kind), fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
     )
     document = conditions.document(command)
-    report, remedy = talk(access, lambda client: _report_and_remedy(client, document, wait_s))
-    if has_new_id:
-        report = _as_first_try(report)
-    print_result(report, output, report_view, print_report)
+
+    async def submit(client: RaftbookClient) -> tuple[Json, str | None]:
+        report = await _report(client, document, wait_s)
+        if has_new_id:
+            report = _as_first_try(report)
+        print_result(report, output, report_view, print_report)  # Before the next request, which may fail or hang.
+        return report, await _remedy(client, document, report, wait_s)
+
+    report, remedy = talk(access, submit)
     if remedy is None or report.get("reason") != Reason.INVALID_ORDER.value:  # Else the remedy says it with options.
         tell_warning(report)
     if report["status"] == "rejected":
@@ -128,20 +134,24 @@ def _as_first_try(report: Json) -> Json:
 def submit_each(commands: Sequence[Json], access: Access, output: OutputFormat | None) -> None:
     """Submits commands about instruments, and prints each report. Exits with 1 if one was refused."""
 
-    async def submit(client: RaftbookClient) -> list[tuple[Json, str | None]]:
-        reports = await client.submit_many(commands, wait_s=WAIT_S)
-        return [
-            (report, await remedy_of(client, command, report) if report["status"] == "rejected" else None)
-            for command, report in zip(commands, reports, strict=True)
-        ]
+    def show(reports: Iterable[Json]) -> None:
+        for report in reports:
+            print_result(report, output, report_view)
+            tell_warning(report)
 
-    answers = talk(access, submit)
-    for report, remedy in answers:
-        print_result(report, output, report_view)
-        tell_warning(report)
-        if remedy is not None:
-            tell(remedy)
-    if any(report["status"] == "rejected" for report, _ in answers):
+    async def submit(client: RaftbookClient) -> Sequence[Json]:
+        try:
+            reports = await client.submit_many(commands, wait_s=WAIT_S)
+        except OutcomeUnknownError as error:
+            show(filter(None, error.reports))
+            raise
+        show(reports)
+        for command, report in zip(commands, reports, strict=True):
+            if (remedy := await _remedy(client, command, report, WAIT_S)) is not None:
+                tell(remedy)
+        return reports
+
+    if any(report["status"] == "rejected" for report in talk(access, submit)):
         raise typer.Exit(ExitCode.FAILED)
 
 
@@ -156,30 +166,39 @@ def new_client_order_id() -> str:
     return f"cli-{secrets.token_hex(12)}"
 
 
-async def _report_and_remedy(client: RaftbookClient, command: Json, wait_s: float) -> tuple[Json, str | None]:
-    """The report. If the command was refused, also what helps; if it is still pending, what the cluster lacks."""
-    report = await _report(client, command, wait_s)
-    if report["status"] == "rejected":
-        return report, await remedy_of(client, command, report)
-    return report, await why_no_quorum(client) if report["status"] == "pending" and wait_s > 0 else None
+async def _remedy(client: RaftbookClient, command: Json, report: Json, wait_s: float) -> str | None:
+    """Says what helps if the command was refused, and what the cluster lacks if it is still pending."""
+    with suppress(Exception):  # The exit code must be that of the report.
+        if report["status"] == "rejected":
+            return await remedy_of(client, command, report)
+        if report["status"] == "pending" and wait_s > 0:
+            return await why_no_quorum(client)
+    return None
 
 
 async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
     """The report of `command`. It is pending if `wait_s` was too short."""
     import asyncio
 
+    from raftbook.client.transport.http import GIVE_UP, is_cancellation
+
     try:
         if wait_s == 0:
             (report,) = await client.submit_once([command])
             return report
-        async with asyncio.timeout(wait_s + ANSWER_S):
-            return await client.submit(command, wait_s=wait_s)
-    except TimeoutError:
-        cause = f"{client.url} did not answer within {wait_s:g} s"
+        submitting = asyncio.create_task(client.submit(command, wait_s=wait_s))
+        asyncio.get_running_loop().call_later(wait_s + ANSWER_S, submitting.cancel, GIVE_UP)
+        return await submitting
+    except asyncio.CancelledError as error:
+        if is_cancellation(error):
+            raise
+        is_late = True
     except OutcomeUnknownError as error:
         if error.reports and error.reports[0] is not None:
             return error.reports[0]
-        cause = f"the connection to {client.url} broke before the answer"
+        is_late = isinstance(error.__cause__, asyncio.CancelledError)
+    late, broke = f"did not answer within {wait_s:g} s", "broke before the answer"
+    cause = f"{client.url} {late}" if is_late else f"the connection to {client.url} {broke}"
     raise OutcomeUnknownError(f"{cause}, so the outcome is unknown; {_submit_again(command)}")
 
 

@@ -69,6 +69,9 @@ def submit_file(
             with progress_bar("submitting", count) as advance:
                 talk(access, lambda client: bulk.run(client, advance))
         except OutcomeUnknownError as error:
+            for command, report in zip(bulk.under_way, error.reports, strict=False):
+                if report is not None and report["status"] != "pending":  # The output has no place for it after a gap.
+                    tell(f"line {command.line} has an answer: {report_line(report)}")
             raise bulk.broken_off(len(error.positions)) from error
         except KeyboardInterrupt:
             if sent := len(bulk.under_way):

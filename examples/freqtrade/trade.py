@@ -33,7 +33,7 @@ with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
         time.sleep(0.2)
         if bot.poll() is not None:
             sys.exit("freqtrade has ended; its log says why")
-        return any(fill["side"] == side for fill in client.fills(account="freqtrade"))
+        return any(fill["side"] == side for fill in client.fills(account="freqtrade", limit="all"))
 
     try:
         while not has_traded("buy"):
@@ -46,5 +46,5 @@ with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
     finally:
         bot.terminate()
         bot.wait()
-    for fill in client.fills(account="freqtrade"):
+    for fill in client.fills(account="freqtrade", limit="all"):
         print(fill["side"], fill["quantity"], "BTC at", fill["price"])

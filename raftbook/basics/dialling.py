@@ -109,12 +109,13 @@ class _Name:
 
     async def addresses(self, timeout_s: float) -> Sequence[AddrInfoType]:
         loop = asyncio.get_running_loop()
-        if self._lookup is None or self._lookup.get_loop() is not loop:
-            self._lookup = loop.run_in_executor(
+        lookup = self._lookup  # The loop of another thread may replace it.
+        if lookup is None or lookup.get_loop() is not loop:
+            lookup = self._lookup = loop.run_in_executor(
                 _DaemonThreads(), socket.getaddrinfo, self._host, self._port, 0, socket.SOCK_STREAM, socket.IPPROTO_TCP
             )
-            self._lookup.add_done_callback(self._take)
-        await asyncio.wait((self._lookup,), timeout=HEAD_START_S if self._known else timeout_s)
+            lookup.add_done_callback(self._take)
+        await asyncio.wait((lookup,), timeout=HEAD_START_S if self._known else timeout_s)
         if not self._known:
             self.failure = self.failure or f"the lookup of {self._host} got no answer within {timeout_s:g} s"
             raise DialError(self.failure)

@@ -11,6 +11,7 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     client.py           RaftbookClient: commands and reads over HTTP, at any node that answers
     blocking.py         the same without `await`, for scripts and notebooks
     tables.py           lists and books that show as tables in notebooks
+    paging.py           reads lists up to a limit, or to their end
     arguments.py        commands and arguments as users give them
     plain_values.py     PURE: the numbers, times and data frames of numpy and pandas
     submitting.py       submits commands to one node after another, until each has a definite answer
@@ -40,8 +41,9 @@ if TYPE_CHECKING:
     from raftbook.client.feed import Feed
     from raftbook.client.histories import NodeHistory
     from raftbook.client.local_book import Level, LiveBook, LocalBook, Top
+    from raftbook.client.paging import Limit
     from raftbook.client.session import DEFAULT_WAIT_S, Session
-    from raftbook.client.tables import Table
+    from raftbook.client.tables import IncompleteWarning, Table
     from raftbook.client.transport.answers import Answer
     from raftbook.client.transport.nodes import DEFAULT_URL
     from raftbook.client.verification import NodeDigests, Verification
@@ -78,11 +80,13 @@ __all__ = [
     "Fill",
     "FixSession",
     "FixSummary",
+    "IncompleteWarning",
     "IndexedDigest",
     "Indication",
     "Instrument",
     "LedgerLine",
     "Level",
+    "Limit",
     "LiveBook",
     "LocalBook",
     "Need",

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import os
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
@@ -23,7 +24,7 @@ from contextlib import AbstractAsyncContextManager
 from copy import copy
 from functools import wraps
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, NoReturn, ParamSpec, Self, TypeVar
 
 from raftbook.basics.systems import IS_WINDOWS
 from raftbook.client.arguments import CommandLike, checked_commands
@@ -32,6 +33,9 @@ from raftbook.client.feed import Feed
 from raftbook.client.local_book import Level, LiveBook, Top, same_as
 from raftbook.client.session import DEFAULT_WAIT_S, Session
 from raftbook.client.tables import MOST_SHOWN, book_html
+from raftbook.client.transport.http import GIVE_UP
+from raftbook.client.transport.loops import CANNOT_COPY, UnusableError
+from raftbook.errors import OutcomeUnknownError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import BookOrder, FeedMessage, Indication, Report, TradingStatusName
@@ -94,15 +98,22 @@ class LoopThread(Runner):
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="raftbook client", daemon=True)
         self._thread.start()
+        self._process_id = os.getpid()
+        self._is_stopped = False
+        self._lock = threading.RLock()
+        """Keeps work from being started after the stop, when its caller would wait for ever."""
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(CANNOT_COPY)
 
     @property
     def is_running(self) -> bool:
-        return self._thread.is_alive()
+        return not self._is_stopped and self._thread.is_alive()
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
-        if not self.is_running:
+        if threading.current_thread() is self._thread:
             work.close()
-            raise RuntimeError("this client is closed; create another one with raftbook.connect()")
+            raise UnusableError("a callback or condition cannot call its own client; call it from another thread")
         future = self.start(work)
         try:
             while IS_WINDOWS and not future.done():  # Ctrl-C does not interrupt a wait there.
@@ -113,14 +124,24 @@ class LoopThread(Runner):
             raise
 
     def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
-        return asyncio.run_coroutine_threadsafe(work, self._loop)
+        if self._process_id != os.getpid():
+            work.close()
+            raise UnusableError("this client belongs to the parent process; call raftbook.connect() in each process")
+        with self._lock:
+            if self.is_running:
+                return asyncio.run_coroutine_threadsafe(work, self._loop)
+        work.close()
+        raise UnusableError("this client is closed; create another one with raftbook.connect()")
 
     def stop(self) -> None:
-        if self.is_running:
-            self.run(_end_tasks())
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
+        with self._lock:
+            if not self.is_running:
+                return
+            ending = self.start(_end_tasks())
+            self._is_stopped = True
+        ending.add_done_callback(lambda _: self._loop.call_soon_threadsafe(self._loop.stop))
+        self._thread.join()
+        self._loop.close()
 
 
 async def _next(items: AsyncIterator[_T]) -> _T:
@@ -132,7 +153,7 @@ async def _end_tasks() -> None:
     if tasks:
         _, unfinished = await asyncio.wait(tasks, timeout=_CLOSE_S)
         for task in unfinished:
-            task.cancel()
+            task.cancel(GIVE_UP)
         await asyncio.gather(*unfinished, return_exceptions=True)
 
 
@@ -316,7 +337,18 @@ class SyncSession(Blocking[Session]):
         async def wait() -> Report:
             return await answer
 
-        return self._runner.start(wait())
+        try:
+            return self._runner.start(wait())
+        except UnusableError as error:  # Another thread has just closed the client.
+            raise _closed_meanwhile(range(1)) from error
+
+
+def _closed_meanwhile(positions: range) -> OutcomeUnknownError:
+    return OutcomeUnknownError(
+        f"the client was closed while {len(positions)} command(s) were under way, so they may or may not have been "
+        "executed; check what they have changed before you submit them again",
+        positions,
+    )
 
 
 async def _off_loop(commands: Iterable[CommandLike]) -> AsyncIterator[CommandLike]:
@@ -360,9 +392,13 @@ class SyncClient(Blocking[RaftbookClient]):
 
     def close(self) -> None:
         """Closes all connections, feeds and sessions, and ends the thread. A second call does nothing."""
-        if self._runner.is_running:
-            self._runner.run(self._original.aclose())
-            self._runner.stop()
+        try:
+            if self._runner.is_running:
+                self._runner.run(self._original.aclose())
+                self._runner.stop()
+        except (UnusableError, CancelledError):
+            if self._runner.is_running:  # Otherwise another thread has closed it first.
+                raise
 
     def at(self, url: str) -> Self:
         """Returns a client for the node at `url` alone. It shares the connections of this client.
@@ -385,9 +421,23 @@ class SyncClient(Blocking[RaftbookClient]):
         self, commands: Iterable[CommandLike], *, window: int = 4_000, batch: int = 250, stall_timeout_s: float = 60.0
     ) -> Iterator[tuple[int, Report]]:
         """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports."""
-        read = _off_loop(commands)
-        reports = self._original.pipeline(read, window=window, batch=batch, stall_timeout_s=stall_timeout_s)
-        return self._runner.iterate(reports)
+        taken = answered = 0
+
+        async def read() -> AsyncIterator[CommandLike]:
+            nonlocal taken
+            async for command in _off_loop(commands):
+                taken += 1
+                yield command
+
+        reports = self._original.pipeline(read(), window=window, batch=batch, stall_timeout_s=stall_timeout_s)
+        try:
+            for answer in self._runner.iterate(reports):
+                answered += 1
+                yield answer
+        except (UnusableError, CancelledError) as error:
+            if taken == answered:
+                raise
+            raise _closed_meanwhile(range(answered, taken)) from error
 
     cancel = blocking(RaftbookClient.cancel)
     cancel_all = blocking(RaftbookClient.cancel_all)

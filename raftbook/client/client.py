@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from copy import copy
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
 
 import msgspec
 
+from raftbook.client import paging
 from raftbook.client.arguments import (
     CommandLike,
     NumberLike,
@@ -27,6 +29,7 @@ from raftbook.client.arguments import (
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.order_lines import OrderLines
+from raftbook.client.paging import Limit
 from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.plain_values import plain
@@ -38,6 +41,7 @@ from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
+from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
@@ -65,7 +69,6 @@ if TYPE_CHECKING:
         Balance,
         Book,
         Candle,
-        Candles,
         Changes,
         Cluster,
         DryRun,
@@ -100,6 +103,8 @@ COMPARE_TIMEOUT_S: Final = 600.0
 """An instance reads its whole record to compare a checkpoint."""
 ORDERS_PER_PAGE: Final = 10_000
 HISTORY_PER_PAGE: Final = 5_000
+DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
+"""By level: the most rows that a node returns for each side of a book."""
 HOLDINGS_PER_PAGE: Final = 5_000
 DRY_RUN_WAIT_S: Final = 120.0
 DRY_RUN_ROWS: Final = 1_000_000
@@ -151,7 +156,7 @@ class RaftbookClient:
         self._http.know(checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._pending = PendingCommands(self._http, is_enabled=keep_order)
-        self._lines = OrderLines(self._http) if transport is None else None
+        self._lines = PerLoop(partial(OrderLines, self._http)) if transport is None else None
 
     async def __aenter__(self) -> Self:
         return self
@@ -164,7 +169,7 @@ class RaftbookClient:
         await self._leader.close()
         await self._http.aclose()
         if self._lines is not None:
-            await self._lines.close()
+            await self._lines.close(OrderLines.close)
 
     @property
     def log_index(self) -> int:
@@ -704,43 +709,41 @@ class RaftbookClient:
         ended, nodes remember the last 500,000 of all accounts; `history` has older ones. The client fetches pages of
         10,000 orders; several pages may show the state at different log indexes.
         """
-        parameters = {"account": account, "symbol": symbol, "side": side, "status": status}
-        orders: Table[Order] = Table()
-        following = None
-        while True:
-            page = {**parameters, "limit": str(ORDERS_PER_PAGE), "from_order_id": following}
-            answer = await self._read("/v1/orders", read, **page)
-            orders += documents_of(answer)
-            following = answer.headers.get("Raftbook-Next-Order-Id")
-            if following is None:
-                return orders
+        ask = partial(self._read, "/v1/orders", account=account, symbol=symbol, side=side, status=status)
+        return await paging.all_pages(ask, read, ORDERS_PER_PAGE)
 
     @overload
     async def book(
-        self, symbol: str, *, depth: int | None = None, level: Literal[2] = 2, **read: Unpack[ReadOptions]
+        self, symbol: str, *, depth: Limit = None, level: Literal[2] = 2, **read: Unpack[ReadOptions]
     ) -> Book: ...
 
     @overload
     async def book(
-        self, symbol: str, *, depth: int | None = None, level: Literal[3], **read: Unpack[ReadOptions]
+        self, symbol: str, *, depth: Limit = None, level: Literal[3], **read: Unpack[ReadOptions]
     ) -> OrderBook: ...
 
     @overload
     async def book(
-        self, symbol: str, *, depth: int | None = None, level: Literal[2, 3], **read: Unpack[ReadOptions]
+        self, symbol: str, *, depth: Limit = None, level: Literal[2, 3], **read: Unpack[ReadOptions]
     ) -> Book | OrderBook: ...
 
     async def book(
-        self, symbol: str, *, depth: int | None = None, level: Literal[2, 3] = 2, **read: Unpack[ReadOptions]
+        self, symbol: str, *, depth: Limit = None, level: Literal[2, 3] = 2, **read: Unpack[ReadOptions]
     ) -> Book | OrderBook:
         """Returns the order book: at level 2 the total quantity at each price, at level 3 every order by priority.
 
-        `depth` limits each side: to that many prices at level 2, to that many orders at level 3. By default, the whole
-        book is returned.
+        `depth` limits each side: to that many prices at level 2, to that many orders at level 3. The default is 5,000
+        prices or 25,000 orders, and `to_pandas` warns if a side reaches it. "all" returns a book of any size.
         """
         path = f"/v1/book/{quoted(symbol=symbol)}"
-        document = document_of(await self._read(path, read, depth=_text(depth), level=_text(level)))
-        book = BookTable(cast("dict[str, object]", document))
+        answer = await self._read(path, read, depth=None if depth == "all" else _text(depth), level=_text(level))
+        book = BookTable(cast("dict[str, object]", document_of(answer)))
+        if depth in (None, "all") and (most := DEFAULT_DEPTHS.get(level)) in (len(book["bids"]), len(book["asks"])):
+            if depth is None:
+                book.warning = f'a side of this book ends at the default depth of {most:,}; pass depth="all"'
+            else:  # Only the snapshot of a feed has more. At the same node, it is at least as recent.
+                async with self.at(answer.url).feed("book" if level == 2 else "l3", symbol) as feed:
+                    book = _book_of_snapshot(await anext(feed), answer.log_index)
         return cast("Book", book) if level == 2 else cast("OrderBook", book)
 
     async def trades(
@@ -748,13 +751,15 @@ class RaftbookClient:
         symbol: str,
         *,
         from_trade_id: int | None = None,
-        limit: int | None = None,
+        limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Trade]:
-        """Returns trades by ascending id: the latest ones, or those from `from_trade_id` on, at most `limit`."""
-        path = f"/v1/trades/{quoted(symbol=symbol)}"
-        answer = await self._read(path, read, from_trade_id=_text(from_trade_id), limit=_text(limit))
-        return documents_of(answer)
+        """Returns trades by ascending id: the latest ones, or those from `from_trade_id` on.
+
+        `limit` is a number up to 1,000, or "all". The default is 100.
+        """
+        ask = partial(self._read, f"/v1/trades/{quoted(symbol=symbol)}")
+        return await paging.trades(ask, read, limit, _text(from_trade_id))
 
     async def candles(
         self,
@@ -762,17 +767,17 @@ class RaftbookClient:
         interval: str = "1m",
         *,
         to_time: TimeLike | None = None,
-        limit: int | None = None,
+        limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Candle]:
         """Returns the latest candles that begin before `to_time`, oldest first, at most `limit`.
 
         `interval` is "1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w" or
-        "1M" (a month). `to_time` is as in `fills`.
+        "1M" (a month). `to_time` is as in `fills`. `limit` is a number up to 1,500, or "all". The default is 500.
         """
         path = f"/v1/candles/{quoted(symbol=symbol)}"
-        answer = await self._read(path, read, interval=interval, limit=_text(limit), **times(to_time=to_time))
-        return Table(cast("Candles", document_of(answer))["candles"])
+        ask = partial(self._read, path, interval=interval, **times(to_time=to_time))
+        return await paging.candles(ask, read, limit, partial(self._read, "/v1/trades", symbol=symbol))
 
     async def fills(
         self,
@@ -782,17 +787,17 @@ class RaftbookClient:
         order_id: int | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
-        limit: int = 100,
+        limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Fill]:
-        """Returns what orders traded, newest first, at most `limit`. For more, use `history`.
+        """Returns what orders traded, newest first. `limit` is a number up to 10,000, or "all". The default is 100.
 
         `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
         ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
         """
         names = given(account=account, symbol=symbol, order_id=_text(order_id))
         period = times(from_time=from_time, to_time=to_time)
-        return documents_of(await self._read("/v1/fills", read, **names, **period, limit=_text(limit)))
+        return await paging.history_rows(partial(self._read, "/v1/fills", **names, **period), read, limit)
 
     async def ledger(
         self,
@@ -801,16 +806,16 @@ class RaftbookClient:
         asset: str | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
-        limit: int = 100,
+        limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[LedgerLine]:
         """Returns the movements of an account's money with the balance after each, newest first, at most `limit`.
 
-        `account` may be left out if the key is for only one. The times are as in `fills`. For more, use `history`.
+        `account` may be left out if the key is for only one. The times and `limit` are as in `fills`.
         """
         period = times(from_time=from_time, to_time=to_time)
         names = given(account=account, asset=asset)
-        return documents_of(await self._read("/v1/ledger", read, **names, **period, limit=_text(limit)))
+        return await paging.history_rows(partial(self._read, "/v1/ledger", **names, **period), read, limit)
 
     async def settlements(
         self,
@@ -819,16 +824,16 @@ class RaftbookClient:
         symbol: str | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
-        limit: int = 100,
+        limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Event]:
         """Returns what accounts got when contracts were settled, newest first, at most `limit`.
 
-        Each is an event `position_settled`. The times are as in `fills`. For more, use `history`.
+        Each is an event `position_settled`. The times and `limit` are as in `fills`.
         """
         period = times(from_time=from_time, to_time=to_time)
         names = given(account=account, symbol=symbol)
-        return documents_of(await self._read("/v1/settlements", read, **names, **period, limit=_text(limit)))
+        return await paging.history_rows(partial(self._read, "/v1/settlements", **names, **period), read, limit)
 
     async def history(
         self,
@@ -847,16 +852,9 @@ class RaftbookClient:
         """
         names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
-        cursor: str | None = None
-        read: ReadOptions = {}
-        while True:
-            parameters = {**names, **period, "sort": "oldest", "limit": str(HISTORY_PER_PAGE), "cursor": cursor}
-            answer = await self._read(f"/v1/{what}", read, **parameters)
-            read = {"at_least": answer.log_index}  # A node that lags would end the history too early.
-            yield documents_of(answer)
-            cursor = answer.headers.get("Raftbook-Next-Cursor")
-            if cursor is None:
-                return
+        ask = partial(self._read, f"/v1/{what}", **names, **period, sort="oldest")
+        async for page in paging.pages(ask, {}, HISTORY_PER_PAGE):
+            yield page
 
     async def instruments(
         self,
@@ -1022,14 +1020,7 @@ class RaftbookClient:
         return documents_of(await self._read("/v1/money", read))
 
     async def _all_pages(self, path: str, read: ReadOptions, **parameters: str | None) -> Table[Any]:
-        rows: Table[Any] = Table()
-        cursor = None
-        while True:
-            answer = await self._read(path, read, **parameters, limit=str(HOLDINGS_PER_PAGE), cursor=cursor)
-            rows += documents_of(answer)
-            cursor = answer.headers.get("Raftbook-Next-Cursor")
-            if cursor is None:
-                return rows
+        return await paging.all_pages(partial(self._read, path, **parameters), read, HOLDINGS_PER_PAGE)
 
     async def account(
         self, account: str, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]
@@ -1311,7 +1302,7 @@ class RaftbookClient:
         await self._learn_cluster()
         return await self._ask(path, dict(parameters or {}), wait_s)
 
-    async def _read(self, path: str, read: ReadOptions, **parameters: str | None) -> Answer:
+    async def _read(self, path: str, read: ReadOptions, /, **parameters: str | None) -> Answer:
         freshness, asked = _freshness(read), given(**parameters)
         await self._choose_node()
         seen_index = None if freshness else self._leader.at_least  # Nodes refuse both together.
@@ -1340,6 +1331,13 @@ class RaftbookClient:
     async def _learn_cluster(self) -> None:
         if not self._nodes.are_known:
             await self.cluster()
+
+
+def _book_of_snapshot(snapshot: Mapping[str, Any], least_index: int) -> BookTable:
+    """The snapshot has the log index of the book's last change, which may be before `least_index`."""
+    names = ("bids", "asks") if snapshot.get("status") == "trading" else ("status", "indication", "bids", "asks")
+    fields = {name: snapshot[name] for name in names if snapshot.get(name) is not None}
+    return BookTable(book=snapshot["symbol"], log_index=max(snapshot["log_index"], least_index), **fields)
 
 
 def _text(number: int | None) -> str | None:

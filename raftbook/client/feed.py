@@ -117,6 +117,11 @@ class Feed:
         self._freshness.close()
         await self._disconnect()
 
+    def _abandon(self) -> None:
+        """Marks the feed as stale, since nobody reads it any more."""
+        self._freshness.close()
+        self._freshness.lose(time.time_ns())
+
     async def _disconnect(self) -> None:
         connection, self._connection, self.url = self._connection, None, None
         if connection is not None:
@@ -129,6 +134,8 @@ class Feed:
             connection = self._connection or await self._connect()
             if connection is None:
                 continue
+            if connection.home is not None:
+                connection.home.check("feed")
             try:
                 message = await connection.receive()
                 if message.get("type") == "error":

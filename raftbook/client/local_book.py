@@ -11,6 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from raftbook.client.tables import MOST_SHOWN, book_html
+from raftbook.client.transport.loops import elsewhere
 from raftbook.errors import SequenceGapError, UnreachableError
 from raftbook.formats.json import decimal_text
 from raftbook.market_data import Level2Book, Level3Book, LevelChange, OrderChange
@@ -223,10 +224,16 @@ class LiveBook(LocalBook):
             await self._feed.aclose()
             raise
         self._task = asyncio.create_task(self._follow(), name=f"local book of {self.symbol}")
+        self._task.add_done_callback(self._abandon)
         return self
 
+    def _abandon(self, _: object) -> None:
+        """The book is still open, but its feed, client or event loop has ended."""
+        self._feed._abandon()  # noqa: SLF001 (not for users)
+
     async def __aexit__(self, *_: object) -> None:
-        if self._task is not None:
+        if self._task is not None and not self._task.get_loop().is_closed():
+            self._task.remove_done_callback(self._abandon)
             self._task.cancel()
             await asyncio.wait((self._task,))
         await self._feed.aclose()
@@ -234,6 +241,8 @@ class LiveBook(LocalBook):
     async def changed(self) -> None:
         """Returns after the next change of the book or of `stale_since`. Several changes may be combined."""
         assert self._task is not None, "use the book in an `async with` block"
+        if self._task.get_loop() is not asyncio.get_running_loop():
+            raise elsewhere("book")
         event = self._changed
         waiting = asyncio.ensure_future(event.wait())
         try:

@@ -34,27 +34,31 @@ class PendingCommands:
     def __init__(self, http: HttpExchange, *, is_enabled: bool = True) -> None:
         self._http = http
         self._is_enabled = is_enabled
-        self._items: list[Pending] = []
+        self._items: dict[Pending, None] = {}
+        """An ordered set. Threads may share it, so it is changed in place and read through copies."""
 
     def add(self, pending: Pending) -> None:
         if self._is_enabled:
             now_ns = self._http.clock.now_ns()
-            self._items = [one for one in self._items if one.not_after >= now_ns and not pending.covers(one)]
-            self._items.append(pending)
+            earlier = list(self._items)
+            self._items[pending] = None
+            for one in earlier:
+                if one != pending and (one.not_after < now_ns or pending.covers(one)):
+                    self._items.pop(one, None)
 
     def hold_up(self, url: str) -> bool:
         """Whether commands for `url` must wait."""
-        return any(one.url != url for one in self._items)
+        return any(one.url != url for one in list(self._items))
 
     async def wait_at(self, url: str, wait_s: float) -> bool:
         """Waits until commands may go to `url`. Returns False after `wait_s`. Raises UnreachableError, ProblemError."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
-        while elsewhere := [one for one in self._items if one.url != url]:
+        while elsewhere := [one for one in list(self._items) if one.url != url]:
             pending = elsewhere[-1]
             valid_s = (pending.not_after - self._http.clock.now_ns()) / 1e9
             if valid_s < 0 or await self._is_executed(url, pending, min(valid_s, deadline - clock())):
-                self._items = [one for one in self._items if one != pending]
+                self._items.pop(pending, None)
             elif clock() >= deadline:
                 return False
         return True

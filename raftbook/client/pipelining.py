@@ -11,11 +11,13 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile, zip_longest
 from typing import TYPE_CHECKING, Final, Protocol
 
 from raftbook.client.arguments import CommandLike, as_document, checked_commands, named_order_ids
 from raftbook.client.submitting import advice_for, is_definite
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.client.transport.http import cause_of
+from raftbook.errors import OutcomeUnknownError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -70,10 +72,16 @@ class Pipeline:
                     yield position, report
             await sender
             await feeder
-        except (OutcomeUnknownError, ProblemError, UnreachableError) as error:
+        except Exception as error:
+            sender.cancel()
             if not self._unanswered:
                 raise
-            raise self._outcome_unknown(error) from error
+            first = self._unanswered[0].first_position
+            sent = [pair for batch in self._unanswered for pair in zip_longest(batch.commands, batch.reports)]
+            answered = list(takewhile(lambda pair: pair[1] is not None and is_definite(pair[1]), sent))
+            for position, (_, report) in enumerate(answered, first):
+                yield position, report
+            raise _outcome_unknown(first + len(answered), sent[len(answered) :], error) from error
         finally:
             feeder.cancel()
             sender.cancel()
@@ -104,8 +112,9 @@ class Pipeline:
                 self._unanswered.append(current)
                 try:
                     current.reports = await self._client.submit_once(commands, busy_timeout_s=self._stall_timeout_s)
-                except (ProblemError, UnreachableError):
-                    self._unanswered.pop()  # Nothing of this batch was taken.
+                except Exception as error:
+                    if not isinstance(error, OutcomeUnknownError):
+                        self._unanswered.pop()  # Nothing of this batch was taken.
                     raise
                 self._sent.put_nowait(current)
         finally:
@@ -136,28 +145,32 @@ class Pipeline:
                 taken.setdefault(report["origin"], []).append(place)
         # A node gives the commands of a batch consecutive numbers. A gateway to several shards returns several origins.
         for origin, places in taken.items():
-            reports = await self._collect(origin, batch.reports[places[0]]["origin_sequence"] or 0, len(places))
-            for place, report in zip(places, reports, strict=True):
-                batch.reports[place] = report
+            await self._collect(batch, origin, places)
 
-    async def _collect(self, origin: str, first_sequence: int, count: int) -> list[Report]:
+    async def _collect(self, batch: _Batch, origin: str, places: list[int]) -> None:
+        first_sequence = batch.reports[places[0]]["origin_sequence"] or 0
         clock = asyncio.get_running_loop().time
         deadline = clock() + self._stall_timeout_s
         wait_s = min(_COLLECT_WAIT_S, self._stall_timeout_s)
         while True:
-            reports = await self._client.collect(origin, first_sequence, count, wait_s=wait_s)
+            reports = await self._client.collect(origin, first_sequence, len(places), wait_s=wait_s)
+            for place, report in zip(places, reports, strict=True):
+                batch.reports[place] = report
             if all(map(is_definite, reports)):
-                return reports
+                return
             if clock() >= deadline:
                 late = f"no command was executed for {self._stall_timeout_s:g} s; is there a leader?"
                 raise OutcomeUnknownError(late)
 
-    def _outcome_unknown(self, error: RaftbookError) -> OutcomeUnknownError:
-        commands = [command for batch in self._unanswered for command in batch.commands]
-        first = self._unanswered[0].first_position
-        return OutcomeUnknownError(
-            f"{len(commands)} command(s) were sent but not answered, from command {first + 1} of the input on "
-            f"({error}); {advice_for(commands)}",
-            range(first, first + len(commands)),
-            named_order_ids(commands),
-        )
+
+def _outcome_unknown(
+    first: int, sent: Sequence[tuple[Mapping[str, object], Report | None]], error: Exception
+) -> OutcomeUnknownError:
+    commands = [command for command, _ in sent]
+    return OutcomeUnknownError(
+        f"{len(commands)} command(s) were sent but not answered, from command {first + 1} of the input on "
+        f"({cause_of(error)}); {advice_for(commands)}",
+        range(first, first + len(commands)),
+        named_order_ids(commands),
+        [report for _, report in sent],
+    )

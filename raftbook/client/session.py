@@ -27,6 +27,7 @@ from raftbook.client.submitting import (
     may_be_repeated,
     with_not_after,
 )
+from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import asked_pause_s, may_have_been_taken, may_serve_later
 from raftbook.client.transport.stream_connection import (
     StreamConnection,
@@ -35,7 +36,7 @@ from raftbook.client.transport.stream_connection import (
     pause,
     problem_of_message,
 )
-from raftbook.errors import BusyError, ProblemError, UnreachableError
+from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -67,6 +68,20 @@ class _Command:
         document = self.delivery.documents[0]
         longest_s = ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S
         return self.number, min(longest_s, max(0.0, left_s)), document
+
+
+class _Search:
+    """Stands for a session among the client's streams while it has no connection, so that it ends with the client."""
+
+    def __init__(self, end: Callable[[Exception], None]) -> None:
+        self.home = Home.here()
+        self._end = end
+
+    async def close(self) -> None:
+        async def end() -> None:
+            self._end(UnreachableError("this client is closed"))
+
+        await self.home.run(end)
 
 
 class Session:
@@ -111,6 +126,8 @@ class Session:
         self._problem = "it is not open"
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
+        self._home: Home | None = None
+        self._is_closed = False
         self._fetching: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Self:
@@ -121,23 +138,26 @@ class Session:
             except StreamEndedError as error:
                 raise UnreachableError(str(error)) from error
             self._staying = staying.pop_all()
-        self.url = connection.url
+        self.url, self._home, self._is_closed = connection.url, connection.home, False
         self._task = asyncio.create_task(self._run(connection), name="order entry")
         return self
 
     async def __aexit__(self, kind: object, *_: object) -> None:
         has_unanswered = kind is not None and bool(self._unanswered)
         try:
-            await self._close(waits=kind is None)
+            if self._home is None or not self._home.is_gone:
+                await self._close(kind)
         finally:
             if has_unanswered or self._unanswered:
                 self._doubt()
             await self._staying.aclose()
 
-    async def _close(self, *, waits: bool) -> None:
+    async def _close(self, kind: object) -> None:
         assert self._task is not None
-        if waits:
+        self._check_home()
+        if kind is None:
             await self.settled()
+        self._is_closed = True
         tasks = (self._task, *self._fetching)
         for task in tasks:
             task.cancel()
@@ -145,8 +165,13 @@ class Session:
         for command in list(self._unanswered.values()):
             command.future.cancel()
             self._forget(command)
-        if not self._task.cancelled() and (fault := self._task.exception()) is not None:
+        fault = None if self._task.cancelled() else self._task.exception()
+        if fault is not None and kind is not OutcomeUnknownError:  # That error names the fault, and must not be hidden.
             raise fault
+
+    def _check_home(self) -> None:
+        if self._home is not None:
+            self._home.check("session")
 
     @property
     def has_ended(self) -> bool:
@@ -161,6 +186,7 @@ class Session:
     async def settled(self) -> None:
         """Returns when every command sent so far has an answer or has timed out."""
         if self._unanswered:
+            self._check_home()
             await asyncio.wait([command.future for command in self._unanswered.values()])
 
     async def submit(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> Report:
@@ -172,6 +198,7 @@ class Session:
             ProblemError: the node refused the command and did not take it.
         """
         while self.outstanding >= self._max_outstanding:
+            self._check_home()
             self._has_room.clear()
             await self._has_room.wait()
         return await self.send(command, wait_s=wait_s)
@@ -187,8 +214,11 @@ class Session:
             RaftbookError: the session has failed for good; this is the reason.
         """
         assert self._task is not None, "use the session in an `async with` block"
+        self._check_home()
         if self._failure is not None:
             raise self._failure
+        if self._is_closed:
+            raise UnreachableError("this session is closed, so the command was not sent; open another one")
         if len(self._unanswered) >= self._max_outstanding:
             raise BusyError(
                 f"{len(self._unanswered)} commands of this session have no answer yet; wait for some of them"
@@ -222,12 +252,20 @@ class Session:
                     await connection.close()
                 self._streams.nodes.move_on(connection.url)
                 self._send_again()
-                connection = await self._reconnect()
+                self._streams.http.streams.add(search := _Search(self._end))
+                try:
+                    connection = await self._reconnect()
+                finally:
+                    self._streams.http.streams.discard(search)
                 self.reconnections += 1
         except ProblemError as problem:
             self._end(problem)
         except StreamEndedError as ended:
             self._end(UnreachableError(str(ended)))
+        except asyncio.CancelledError:
+            if not self._is_closed:
+                self._end(UnreachableError("the event loop of this session has ended"))
+            raise
         except Exception as fault:
             self._end(fault)
             raise
@@ -329,10 +367,10 @@ class Session:
     # ---------------------------------------------------------------- answers
 
     def _reported(self, command: _Command, report: Report) -> None:
+        command.delivery.answered([0], [report])  # First, so that no later failure makes it look unsent.
         command.was_sent = False
         self._streams.http.clock.has_passed(report.get("timestamp", 0))
         self._streams.nodes.heard(report.get("log_index") or 0)
-        command.delivery.answered([0], [report])
         if self._on_report is not None:
             self._on_report(report)
         if command.future.done():

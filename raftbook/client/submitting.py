@@ -37,7 +37,8 @@ from raftbook.client.order_lines import OrderLines
 from raftbook.client.pending import Pending, PendingCommands, would_overtake
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
-from raftbook.client.transport.http import HttpExchange, LostAnswerError
+from raftbook.client.transport.http import HttpExchange, LostAnswerError, cause_of, is_cancellation, leaves_doubt
+from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import (
     Nodes,
     another_may_serve,
@@ -81,7 +82,7 @@ class Submitting:
         nodes: Nodes,
         pending: PendingCommands,
         timeout_s: float,
-        lines: OrderLines | None = None,
+        lines: PerLoop[OrderLines] | None = None,
     ) -> None:
         self._http = http
         self._lines = lines
@@ -95,24 +96,26 @@ class Submitting:
         """See RaftbookClient.submit_once."""
         refusals: list[RaftbookError] = []
         for url in self._nodes.round():
+            is_sending = False
             try:
                 if not await self._pending.wait_at(url, busy_timeout_s):
-                    raise would_overtake()
+                    raise would_overtake()  # noqa: TRY301 (as if the node had refused)
+                is_sending = True
                 reports = await self._post(url, documents, wait_s, busy_timeout_s, self._timeout_s)
-            except LostAnswerError as error:
-                self._nodes.move_on(url)
-                raise OutcomeUnknownError(
-                    f"the answer to {len(documents)} command(s) was lost ({error}), so they may or may not have been "
-                    f"executed; {advice_for(documents)}",
-                    positions=range(len(documents)),
-                    client_order_ids=named_order_ids(documents),
-                ) from error
-            except (UnreachableError, ProblemError) as error:
-                if not another_may_serve(error):
+                self._note_pending(url, documents, reports)
+            except BaseException as error:
+                if is_sending and leaves_doubt(error):
+                    self._nodes.move_on(url)
+                    raise OutcomeUnknownError(
+                        f"the answer to {len(documents)} command(s) was lost ({cause_of(error)}), so they may or may "
+                        f"not have been executed; {advice_for(documents)}",
+                        positions=range(len(documents)),
+                        client_order_ids=named_order_ids(documents),
+                    ) from error
+                if not isinstance(error, RaftbookError) or not another_may_serve(error):
                     raise
                 refusals.append(error)
             else:
-                self._note_pending(url, documents, reports)
                 return reports
             self._nodes.move_on(url)
         raise failure_of_all(refusals)
@@ -133,6 +136,18 @@ class Submitting:
         """See RaftbookClient.submit_many."""
         now_ns = self._http.clock.now_ns()
         delivery = Delivery([with_not_after(document, now_ns) for document in documents])
+        try:
+            await self._deliver(delivery, documents, wait_s)
+        except BaseException as error:
+            if is_cancellation(error) or isinstance(error, OutcomeUnknownError):
+                raise
+            if delivery.is_in_doubt:
+                raise delivery.outcome_unknown(cause_of(error)) from error
+            if delivery.undecided:
+                raise
+        return delivery.reports()
+
+    async def _deliver(self, delivery: Delivery, documents: Sequence[Mapping[str, object]], wait_s: float) -> None:
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
         refusals: list[RaftbookError] = []
@@ -150,8 +165,6 @@ class Submitting:
                 cause = str(error)
             except (UnreachableError, ProblemError) as error:
                 if not another_may_serve(error):
-                    if delivery.is_in_doubt:
-                        raise delivery.outcome_unknown(str(error)) from error
                     raise
                 refusals.append(error)
                 if not has_answer or len(refusals) >= len(self._nodes):
@@ -161,10 +174,8 @@ class Submitting:
             self._nodes.move_on(url)
             if len(refusals) >= len(self._nodes):
                 failure = failure_of_all(refusals[-len(self._nodes) :])
-                if not delivery.is_in_doubt:
+                if not delivery.is_in_doubt or is_wrong_cluster(failure):
                     raise failure
-                if is_wrong_cluster(failure):
-                    raise delivery.outcome_unknown(str(failure)) from failure
                 await asyncio.sleep(ROUND_PAUSE_S)
             if clock() >= deadline:
                 break
@@ -172,7 +183,6 @@ class Submitting:
             raise would_overtake() if has_answer and not delivery.is_in_doubt else delivery.outcome_unknown(cause)
         if delivery.earlier_copies():
             await fetch_earlier_copies(self._http, self._nodes.current, delivery)
-        return delivery.reports()
 
     async def _attempt(
         self, url: str, delivery: Delivery, given: Sequence[Mapping[str, object]], wait_s: float
@@ -197,10 +207,11 @@ class Submitting:
         try:
             answer_s = min(self._timeout_s, ANSWER_S)
             reports = await self._post(url, documents, wait_s, self._timeout_s, answer_s)
-        except LostAnswerError:
-            delivery.lost(positions)
+            delivery.answered(positions, reports)
+        except BaseException as error:
+            if leaves_doubt(error):
+                delivery.lost(positions)
             raise
-        delivery.answered(positions, reports)
         return True
 
     async def _follow(self, url: str, delivery: Delivery, pending: Report, wait_s: float) -> None:
@@ -227,7 +238,7 @@ class Submitting:
         """Raises LostAnswerError also for an answer that leaves open whether the commands were taken."""
         try:
             if self._lines is not None and len(documents) == 1:
-                report = await self._lines.submit(url, documents[0], wait_s, wait_s + answer_s)
+                report = await self._lines.get().submit(url, documents[0], wait_s, wait_s + answer_s)
                 if report is not None:
                     self._nodes.heard(report["log_index"] or 0)
                     return [report]
@@ -250,7 +261,7 @@ class Submitting:
 
 async def fetch_earlier_copies(http: HttpExchange, url: str, delivery: Delivery) -> None:
     """Gives the delivery the reports of its `earlier_copies`, as far as this node has them."""
-    with suppress(TimeoutError):
+    with suppress(Exception):  # No failure may cost the definite reports that the delivery has.
         async with asyncio.timeout(FIRST_COPIES_S):
             for origin, first, count in delivery.earlier_copies():
                 with suppress(UnreachableError, LostAnswerError, ProblemError):
@@ -409,7 +420,7 @@ class Delivery:
             del self._pending[position]
 
     def lost(self, positions: Sequence[int]) -> None:
-        self._in_doubt.update(positions)
+        self._in_doubt.update(position for position in positions if self._reports[position] is None)
 
     def reports(self) -> list[Report]:
         """All reports, once every command has one."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import Any, Final, Generic, TypeVar
@@ -24,6 +25,10 @@ _TEXTS: Final = re.compile(
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
+class IncompleteWarning(UserWarning):
+    """Rows are missing, or may be, although the caller has set no limit."""
+
+
 class Table(list[_T], Generic[_T]):
     """A list of documents.
 
@@ -32,11 +37,16 @@ class Table(list[_T], Generic[_T]):
     """
 
     complete_from: int | None = None
+    is_cut: bool = False
+    """Whether a limit has left out rows. With the highest limit of trades or candles, a full table counts as cut."""
+    warning: str | None = None
+    """The IncompleteWarning of `to_pandas`, if a default limit has cut the table."""
 
     def to_pandas(self) -> Any:
         """A DataFrame: decimal strings as floats, and times as timestamps in UTC. Needs pandas."""
         import pandas as pd  # noqa: PLC0415 (few programs need it)
 
+        _warn(self.warning)
         rows: list[Any] = list(self)
         frame = pd.DataFrame(rows)
         for name in frame.columns:
@@ -52,7 +62,13 @@ class Table(list[_T], Generic[_T]):
         rows: list[Mapping[str, Any]] = [row for row in self[:MOST_SHOWN] if isinstance(row, dict)]
         names = list(dict.fromkeys(name for row in rows for name in row))
         more = f"<p>{len(self) - MOST_SHOWN:,} more</p>" if len(self) > MOST_SHOWN else ""
+        more += f"<p>{escape(self.warning)}</p>" if self.warning else ""
         return _html(names, ([row.get(name) for name in names] for row in rows)) + more
+
+
+def _warn(warning: str | None) -> None:
+    if warning is not None:
+        warnings.warn(warning, IncompleteWarning, stacklevel=3)
 
 
 def is_decimal(name: str, values: Iterable[object]) -> bool:
@@ -68,8 +84,11 @@ def is_decimal(name: str, values: Iterable[object]) -> bool:
 class BookTable(dict[str, Any]):
     """An order book."""
 
+    warning: str | None = None
+
     def to_pandas(self) -> Any:
         """A DataFrame with a row for each price level, or for each order at level 3. Needs pandas."""
+        _warn(self.warning)
         names = ("price", "quantity")
         return Table(
             {"side": side, **(row if isinstance(row, dict) else dict(zip(names, row, strict=True)))}

@@ -45,7 +45,7 @@ async def test_its_socket_is_closed_and_leaves_the_pool(tmp_path):
             request.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await request
-            assert transport._pool.connections == [], turns
+            assert transport._transports.get()._pool.connections == [], turns
             await until(
                 lambda: dialler.made is None or dialler.made.fileno() == -1,
                 f"a close after {turns} turns",

@@ -29,6 +29,8 @@ async def in_time():
 class Connection:
     """Says what is put into `incoming`; an exception there is raised."""
 
+    home = None
+
     def __init__(self, *messages):
         self.url = "http://n1"
         self.sent = []

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -13,25 +12,8 @@ import raftbook
 from raftbook.client import Feed, LiveBook, RaftbookClient, Session, SyncBook, SyncClient, SyncFeed, SyncSession
 from raftbook.errors import ConfigError, UnreachableError
 from tests.client.commands import new
-from tests.client.two_nodes import PATIENCE_S, two_nodes
-from tests.support.sample_orders import ACME, sell
-
-
-@pytest.fixture(scope="module")
-def served():
-    """Two nodes in a thread of their own."""
-    loop = asyncio.new_event_loop()
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-    context = two_nodes()
-    nodes = asyncio.run_coroutine_threadsafe(context.__aenter__(), loop).result(PATIENCE_S)
-    with raftbook.connect(nodes.first) as client:
-        client.add_instrument(ACME)
-    yield nodes
-    asyncio.run_coroutine_threadsafe(context.__aexit__(None, None, None), loop).result(PATIENCE_S)
-    loop.call_soon_threadsafe(loop.stop)
-    thread.join()
-    loop.close()
+from tests.client.two_nodes import PATIENCE_S
+from tests.support.sample_orders import sell
 
 
 def test_a_day_of_one_order(served):

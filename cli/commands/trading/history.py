@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from cli.common import options
-from cli.common.access import Access, talk
+from cli.common.access import Access, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.display.errors import WrongUsageError, tell, tell_gap
 from cli.display.output import print_result
@@ -64,16 +64,16 @@ def fills(
     order_id: int | None = options.number("--order-id", "Only this order, by the exchange's number."),
     from_time: Since = None,
     to_time: Until = None,
-    limit: int = options.number("--limit", "List at most this many, up to 10000.", default=100),
+    limit: int | None = options.limit(10_000),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
     """Lists what the orders of an account traded: price, fee, maker or taker. The newest comes first.
 
-    `raftbook history export` has all of them.
+    `raftbook history export` writes them to a file.
     """
-    found = talk(
+    found = read_table(
         access,
         lambda client: of_account(
             client,
@@ -89,7 +89,6 @@ def fills(
             ),
         ),
     )
-    tell_gap(found.complete_from)
     _tell_empty_period(from_time, to_time)
     print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
 
@@ -102,16 +101,16 @@ def settlements(
     symbol: options.SymbolFilter = None,
     from_time: Since = None,
     to_time: Until = None,
-    limit: int = options.number("--limit", "List at most this many, up to 10000.", default=100),
+    limit: int | None = options.limit(10_000),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
     """Lists what accounts got when contracts were settled, and their profit. The newest comes first.
 
-    `raftbook history export --what settlements` has all of them.
+    `raftbook history export --what settlements` writes them to a file.
     """
-    found = talk(
+    found = read_table(
         access,
         lambda client: of_account(
             client,
@@ -121,7 +120,6 @@ def settlements(
             ),
         ),
     )
-    tell_gap(found.complete_from)
     _tell_empty_period(from_time, to_time)
     table = partial(FittingTable, "settlements", SETTLEMENTS)
     print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))

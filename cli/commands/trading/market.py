@@ -8,8 +8,8 @@ from typing import Final
 import typer
 
 from cli.common import options
-from cli.common.access import Access, talk
-from cli.display.errors import WrongUsageError, tell_gap
+from cli.common.access import Access, read_table, talk
+from cli.display.errors import WrongUsageError
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import INSTRUMENTS, TRADES, ladder
 from cli.display.spreadsheet import INSTRUMENT_COLUMNS, TRADE_COLUMNS, print_book, print_rows
@@ -54,16 +54,15 @@ def trades(
     from_trade_id: int | None = options.number(
         "--from-trade-id", "List trades from this id on. Default: the latest trades."
     ),
-    limit: int | None = options.number("--limit", "List at most this many trades, up to 1000. Default: 100."),
+    limit: int | None = options.limit(1_000),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
     """Lists the latest trades of an instrument, or those from --from-trade-id on."""
-    found = talk(
+    found = read_table(
         access, lambda client: client.trades(symbol, from_trade_id=from_trade_id, limit=limit, **read._asdict())
     )
-    tell_gap(found.complete_from)
     table = partial(FittingTable, f"trades of {symbol}", TRADES)
     print_result(found, output, table, partial(print_rows, TRADE_COLUMNS))
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import httpcore
@@ -11,19 +13,52 @@ from anyio.abc import SocketStream
 from httpcore._backends.anyio import AnyIOStream
 
 from raftbook.basics.dialling import Dialler, closed_on_error
+from raftbook.client.transport.loops import PerLoop, at_end_of_loop
 
 if TYPE_CHECKING:
     import ssl
 
 
-class DialledTransport(httpx.AsyncHTTPTransport):
-    """Without `tls`, the caller must refuse https URLs."""
+class DialledTransport(httpx.AsyncBaseTransport):
+    """Has a pool of connections for each event loop. Without `tls`, the caller must refuse https URLs."""
+
+    def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
+        self._transports = PerLoop(partial(_LoopTransport, dialler, tls))
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        return await self._transports.get().handle_async_request(request)
+
+    async def aclose(self) -> None:
+        await self._transports.close(_LoopTransport.aclose)
+
+
+class _LoopTransport(httpx.AsyncHTTPTransport):
+    _pool: _Pool
 
     def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
         self._pool = _Pool(ssl_context=tls, max_connections=16, keepalive_expiry=5.0, network_backend=_Backend(dialler))
+        self._ending = at_end_of_loop(self._pool.close_idle)
+        self._is_used = False
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        if not self._is_used:
+            self._is_used = True
+            await anext(self._ending)
+        return await super().handle_async_request(request)
+
+    async def aclose(self) -> None:
+        await super().aclose()
+        with suppress(RuntimeError):  # The end of the loop is closing it already.
+            await self._ending.aclose()
 
 
 class _Pool(httpcore.AsyncConnectionPool):
+    async def close_idle(self) -> None:
+        """Closes each connection as soon as it is idle. The program may still send its last commands."""
+        self._max_keepalive_connections = 0
+        if not self._requests:
+            await self.aclose()
+
     def _assign_requests_to_connections(self) -> list[httpcore.AsyncConnectionInterface]:
         """Returns the connections to close. httpcore would keep a new one for ever if its request was canceled."""
         used = [request.connection for request in self._requests]

@@ -4,16 +4,31 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 import httpx
 
 from raftbook.basics.dialling import LOOKUP_TIMEOUT_S, Dialler
 from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.ids import random_id
-from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
+from raftbook.client.transport.loops import CANNOT_COPY, Home, UnusableError
+from raftbook.client.transport.nodes import (
+    Nodes,
+    another_may_serve,
+    failure_of_all,
+    is_https,
+    may_have_been_taken,
+    unreachable,
+)
 from raftbook.client.transport.reasons import reason_of
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.errors import (
+    ConfigError,
+    InvalidCommandError,
+    OutcomeUnknownError,
+    ProblemError,
+    RaftbookError,
+    UnreachableError,
+)
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, NODE_HEADER
 
 if TYPE_CHECKING:
@@ -23,6 +38,8 @@ if TYPE_CHECKING:
 
 
 class _Stream(Protocol):
+    @property
+    def home(self) -> Home | None: ...
     async def close(self) -> None: ...
 
 
@@ -30,6 +47,30 @@ class LostAnswerError(RaftbookError):
     """A request was sent, at least in part, but not answered. Internal: callers turn it into another error."""
 
     code = "answer_lost"
+
+
+GIVE_UP: Final = "the client has stopped waiting"
+"""A submission that is canceled with this message returns its reports, or raises OutcomeUnknownError."""
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Whether the caller has ended the call, as with Ctrl-C. Such an exception stays as it is."""
+    return not isinstance(error, Exception) and error.args != (GIVE_UP,)
+
+
+def leaves_doubt(error: BaseException) -> bool:
+    """Whether a request that has ended with this exception may have been taken."""
+    if isinstance(error, ProblemError):
+        return error.status < 300 or may_have_been_taken(error)  # Below 300, the answer could not be read.
+    return not (
+        isinstance(error, UnreachableError | InvalidCommandError | ConfigError | UnusableError)
+        or is_cancellation(error)
+    )
+
+
+def cause_of(error: BaseException) -> str:
+    is_worded = isinstance(error, RaftbookError | UnusableError | asyncio.CancelledError)
+    return str(error) if is_worded else f"{type(error).__name__}: {error}"
 
 
 class HttpExchange:
@@ -63,6 +104,9 @@ class HttpExchange:
 
             transport = DialledTransport(self.dialler, tls)
         self._http = httpx.AsyncClient(transport=transport, trust_env=False)  # Ignore the environment's proxies.
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(CANNOT_COPY)
 
     def know(self, urls: Mapping[str, str | None]) -> None:
         """Takes the logins of `urls`, the result of `checked_urls_of`."""
@@ -156,6 +200,8 @@ class HttpExchange:
         return await self._send(url, request)
 
     async def _send(self, url: str, request: httpx.Request) -> httpx.Response:
+        if self._http.is_closed:
+            raise UnusableError("this client has been closed; create another one")
         assert self.tls is not None or request.url.scheme == "http", f"{url} needs a TLS context"
         request.headers.update({**self._logins.get(url, {}), **self._cluster})
         tls = self.tls if is_https(url) else None
@@ -253,12 +299,14 @@ async def send_once(
     for url in nodes.round():
         try:
             answer = await http.request(url, method, path, parameters, timeout_s=timeout_s, busy_timeout_s=timeout_s)
-        except LostAnswerError as error:
-            raise OutcomeUnknownError(f"{error}; check whether it was done before you try again") from error
-        except (UnreachableError, ProblemError) as error:
-            if error.code == OutcomeUnknownError.code:
+        except BaseException as error:
+            if isinstance(error, ProblemError) and error.code == OutcomeUnknownError.code:
                 raise OutcomeUnknownError(str(error)) from error
-            if not another_may_serve(error):
+            if leaves_doubt(error) and getattr(error, "code", "") != "not_held":  # Here, that is a refusal.
+                raise OutcomeUnknownError(
+                    f"{cause_of(error)}; check whether it was done before you try again"
+                ) from error
+            if not isinstance(error, RaftbookError) or not another_may_serve(error):
                 raise
             failures.append(error)
             nodes.move_on(url)

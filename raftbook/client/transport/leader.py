@@ -16,6 +16,7 @@ from typing import Final
 
 from raftbook.client.transport.answers import Answer
 from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes, urls_of_members
 from raftbook.errors import RaftbookError
 from raftbook.security.signing import NODE_HEADER
@@ -31,6 +32,18 @@ MOST_ASKED: Final = 8
 """Further URLs are not asked, so that connections are left for the user's requests."""
 
 
+class _Look:
+    """The search for the leader on one event loop."""
+
+    def __init__(self) -> None:
+        self.task: asyncio.Task[None] | None = None
+        self.has_result = asyncio.Event()
+
+    async def close(self) -> None:
+        if self.task is not None and self.task.cancel():
+            await asyncio.wait((self.task,))
+
+
 class LeaderPreference:
     """`urls` are those that the client may move to. With fewer than two, it asks nobody and never moves."""
 
@@ -38,8 +51,7 @@ class LeaderPreference:
         self._http = http
         self._nodes = nodes
         self._urls = urls if len(urls) > 1 else ()
-        self._look: asyncio.Task[None] | None = None
-        self._has_result = asyncio.Event()
+        self._looks = PerLoop(_Look)
         self._found: Answer | None = None
         """The answer of the node that said that it leads."""
         self._looked_at = self._wait_until = float("-inf")
@@ -53,8 +65,7 @@ class LeaderPreference:
         self._seen_index = 0
 
     async def close(self) -> None:
-        if self._look is not None and self._look.cancel():
-            await asyncio.wait((self._look,))
+        await self._looks.close(_Look.close)
 
     # ---------------------------------------------------------------- looking
 
@@ -72,11 +83,11 @@ class LeaderPreference:
             self._wait_until = now + min(max((now - self._looked_at) / 2, LEAST_WAIT_S), MOST_WAIT_S)
 
     def _begin_look(self, *, asks_current: bool) -> None:
-        if self._urls and (self._look is None or self._look.done()):
+        if self._urls and ((look := self._looks.get()).task is None or look.task.done()):
             self._looked_at = asyncio.get_running_loop().time()
             self._found = None
-            self._has_result.clear()
-            self._look = asyncio.create_task(self._find(asks_current=asks_current), name="look for the leader")
+            look.has_result.clear()
+            look.task = asyncio.create_task(self._find(asks_current=asks_current), name="look for the leader")
 
     async def _find(self, *, asks_current: bool) -> None:
         current = self._nodes.current
@@ -87,14 +98,14 @@ class LeaderPreference:
             async with asyncio.TaskGroup() as asking:
                 for url in [url for url in self._urls if url != current][:MOST_ASKED]:
                     asking.create_task(self._ask(url))
-        self._has_result.set()
+        self._looks.get().has_result.set()
 
     async def _ask(self, url: str) -> None:
         with contextlib.suppress(RaftbookError):
             answer = await self._http.ask_ready(url)
             if _is_from_leader(answer):
                 self._found = answer
-                self._has_result.set()
+                self._looks.get().has_result.set()
 
     # ---------------------------------------------------------------- moving
 
@@ -106,7 +117,7 @@ class LeaderPreference:
         if self._may_move and not self._is_at_leader and clock() < self._wait_until:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(self._wait_until):
-                    await self._has_result.wait()
+                    await self._looks.get().has_result.wait()
         if self._moved_to not in (None, self._nodes.current):
             self._avoided_until[self._moved_to] = clock() + AVOID_S
             self._moved_to, self._seen_index = None, 0

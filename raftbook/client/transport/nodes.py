@@ -57,8 +57,8 @@ class Nodes:
         """Takes the nodes that the cluster has now. The URLs of the user stay, since they may lead to a proxy."""
         if not self._is_fixed:
             current = self.current
-            self._urls = list(dict.fromkeys((*self._given, *urls, current)))
-            self.stay_with(current)
+            known = list(dict.fromkeys((*self._given, *urls, current)))
+            self._urls, self._current = known, known.index(current)  # Together, since another thread may read them.
             self.are_known = True
 
     def heard(self, log_index: int) -> None:

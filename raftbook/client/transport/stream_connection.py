@@ -16,6 +16,7 @@ from raftbook.basics.dialling import closed_on_error
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
 from raftbook.client.transport.binary import AnswerReader, order_bytes, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
+from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
@@ -53,6 +54,9 @@ class StreamEndedError(RaftbookError):
 class StreamConnection:
     """With `is_binary`, orders go in binary, and all other messages in JSON."""
 
+    home: Home | None = None
+    """Where its socket works. None without a socket."""
+
     def __init__(self, url: str, websocket: ClientConnection, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
 
@@ -60,6 +64,8 @@ class StreamConnection:
         self.url = url
         self.is_binary = speaks_binary(websocket.response.headers)
         self._http = http
+        self.home = Home.here()
+        http.streams -= {one for one in list(http.streams) if one.home is not None and one.home.loop.is_closed()}
         http.streams.add(self)
         self._websocket = websocket
         self._encoding = encoding
@@ -118,7 +124,8 @@ class StreamConnection:
 
     async def close(self) -> None:
         self._http.streams.discard(self)
-        await self._websocket.close()
+        assert self.home is not None
+        await self.home.run(self._websocket.close)
 
     def abort(self) -> None:
         """Ends the connection without waiting for the node."""

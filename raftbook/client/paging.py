@@ -1,0 +1,126 @@
+"""Reads lists up to a limit, or page by page to their end. Each table says whether a limit has cut it."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
+
+from raftbook.client.plain_values import plain
+from raftbook.client.tables import IncompleteWarning, Table, documents_of
+from raftbook.client.transport.answers import Answer, document_of
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Candle, Candles, ReadOptions, Trade
+
+Limit: TypeAlias = int | Literal["all"] | None
+"""The most rows to return, or "all". None means the default of the read."""
+Ask: TypeAlias = Callable[..., Awaitable[Answer]]
+"""Sends the request for one page. It takes the options of a read, and parameters by name."""
+
+DEFAULT_ROWS: Final = 100
+DEFAULT_CANDLES: Final = 500
+ROWS_PER_PAGE: Final = 5_000
+TRADES_PER_PAGE: Final = 1_000
+CANDLES_PER_PAGE: Final = 1_500
+"""Nodes return no more trades or candles at once."""
+_NEXT: Final = {"cursor": "Raftbook-Next-Cursor", "from_order_id": "Raftbook-Next-Order-Id"}
+
+
+async def pages(ask: Ask, read: ReadOptions, size: int | None = None) -> AsyncIterator[Table[Any]]:
+    """Yields each page of a list whose answers name the next page."""
+    following: dict[str, str] = {}
+    while True:
+        answer = await ask(read, limit=str(size or ROWS_PER_PAGE), **following)
+        yield documents_of(answer)
+        read = _after(answer, read)
+        following = {name: answer.headers[header] for name, header in _NEXT.items() if header in answer.headers}
+        if not following:
+            return
+
+
+async def all_pages(ask: Ask, read: ReadOptions, size: int | None = None) -> Table[Any]:
+    return _joined([page async for page in pages(ask, read, size)])
+
+
+async def history_rows(ask: Ask, read: ReadOptions, limit: Limit) -> Table[Any]:
+    if limit == "all":
+        return _warn_of_gap(await all_pages(ask, read))
+    answer = await ask(read, limit=str(DEFAULT_ROWS if limit is None else plain(limit)))
+    return _marked(documents_of(answer), limit, is_cut=_NEXT["cursor"] in answer.headers)
+
+
+async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None) -> Table[Trade]:
+    if limit != "all":
+        size = _Size(limit, DEFAULT_ROWS, TRADES_PER_PAGE)
+        answer = await ask(read, limit=size.asked, from_trade_id=first_id)
+        return size.cut(documents_of(answer), keeps_last=first_id is None)
+    found, end_index = [], 0
+    while True:
+        answer = await ask(read, limit=str(TRADES_PER_PAGE), from_trade_id=first_id or "1")
+        found.append(page := documents_of(answer))
+        end_index = end_index or answer.log_index  # New trades may come faster than the client reads.
+        if len(page) < TRADES_PER_PAGE or 0 < end_index < page[-1]["log_index"]:
+            return _warn_of_gap(_joined(found))
+        read, first_id = _after(answer, read), str(page[-1]["trade_id"] + 1)
+
+
+async def candles(ask: Ask, read: ReadOptions, limit: Limit, ask_trades: Ask) -> Table[Candle]:
+    """`ask_trades` tells whether the history is complete. An answer with candles does not."""
+    if limit != "all":
+        size = _Size(limit, DEFAULT_CANDLES, CANDLES_PER_PAGE)
+        return size.cut(_candles_of(await ask(read, limit=size.asked)), keeps_last=True)
+    found: list[Table[Candle]] = []
+    earlier: dict[str, str] = {}
+    while True:
+        answer = await ask(read, limit=str(CANDLES_PER_PAGE), **earlier)
+        found.append(page := _candles_of(answer))
+        read = _after(answer, read)
+        page.complete_from = documents_of(await ask_trades(read, limit="1")).complete_from
+        if len(page) < CANDLES_PER_PAGE:
+            return _warn_of_gap(_joined(found[::-1]))
+        earlier = {"to_time": str(page[0]["start"])}
+
+
+def _candles_of(answer: Answer) -> Table[Candle]:
+    return Table(cast("Candles", document_of(answer))["candles"])
+
+
+class _Size:
+    """Asks for one more row than the limit, to see whether there are more. The node judges an invalid limit."""
+
+    def __init__(self, limit: Limit, default: int, most: int) -> None:
+        self._limit, self._most = limit, most
+        text = str(default if limit is None else plain(limit))
+        self._wanted = int(text) if text.isdecimal() else most
+        self.asked = str(self._wanted + 1) if 0 < self._wanted < most else text
+
+    def cut(self, rows: Table[Any], *, keeps_last: bool) -> Table[Any]:
+        is_cut = len(rows) > self._wanted or len(rows) == self._most
+        rows[:] = rows[-self._wanted :] if keeps_last else rows[: self._wanted]
+        return _marked(rows, self._limit, is_cut=is_cut)
+
+
+def _marked(rows: Table[Any], limit: Limit, *, is_cut: bool) -> Table[Any]:
+    rows.is_cut = is_cut
+    if is_cut and limit is None:
+        rows.warning = f'the default limit has cut this table to {len(rows):,} rows; pass limit="all", or a number'
+    return rows
+
+
+def _after(answer: Answer, read: ReadOptions) -> ReadOptions:
+    """A node that lags would end the list too early. An answer of several shards has no log index."""
+    return {"at_least": answer.log_index} if answer.log_index else read
+
+
+def _joined(found: list[Table[Any]]) -> Table[Any]:
+    rows = Table(row for page in found for row in page)
+    rows.complete_from = max((page.complete_from for page in found if page.complete_from is not None), default=None)
+    return rows
+
+
+def _warn_of_gap(rows: Table[Any]) -> Table[Any]:
+    if rows.complete_from:
+        lack = f"this node does not know everything from before log index {rows.complete_from}"
+        warnings.warn(f'limit="all" may miss old rows: {lack}; another node may know more', IncompleteWarning, 4)
+    return rows

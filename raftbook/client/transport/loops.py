@@ -1,0 +1,88 @@
+"""Keeps the connections of each event loop and process apart. A connection works only where it was opened."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, Generic, NamedTuple, TypeVar
+
+_T = TypeVar("_T")
+
+MOST_LOOPS: Final = 32
+"""Beyond this number, the client forgets loops that do not run. Some programs never close theirs."""
+CANNOT_COPY: Final = (
+    "a client cannot be pickled or deep-copied, since it has connections; pass its `urls`, and create a client there"
+)
+
+
+class UnusableError(RuntimeError):
+    """The client is closed, or cannot work in this thread or process. Nothing was sent."""
+
+
+def elsewhere(what: str) -> UnusableError:
+    return UnusableError(
+        f"this {what} was opened in another event loop or process; open and use it within one asyncio.run(), "
+        "or use raftbook.connect(), which needs no loop"
+    )
+
+
+class Home(NamedTuple):
+    """An event loop, and the process that has used it."""
+
+    process_id: int
+    loop: asyncio.AbstractEventLoop
+
+    @staticmethod
+    def here() -> Home:
+        return Home(os.getpid(), asyncio.get_running_loop())
+
+    @property
+    def is_gone(self) -> bool:
+        return self.process_id != os.getpid() or self.loop.is_closed()
+
+    def check(self, what: str) -> None:
+        """Raises UnusableError unless the caller runs here."""
+        if self.loop is not asyncio.get_running_loop() or self.process_id != os.getpid():
+            raise elsewhere(what)
+
+    async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Runs `work` on this loop, unless it is gone. A caller on another loop does not wait, since it may not run."""
+        if self == Home.here():
+            await work()
+        elif not self.is_gone:
+            with suppress(RuntimeError):  # It was closed meanwhile.
+                self.loop.call_soon_threadsafe(lambda: self.loop.create_task(work()))
+
+
+class PerLoop(Generic[_T]):
+    """A value for each event loop, made on first use."""
+
+    def __init__(self, make: Callable[[], _T]) -> None:
+        self._make = make
+        self._values: dict[Home, _T] = {}
+
+    def get(self) -> _T:
+        here = Home.here()
+        if (value := self._values.get(here)) is None:
+            for home in list(self._values):
+                is_over = home.loop.is_closed() or (len(self._values) >= MOST_LOOPS and not home.loop.is_running())
+                if is_over and home.process_id == here.process_id:  # Finalizers could disturb the parent's sockets.
+                    self._values.pop(home, None)
+            value = self._values[here] = self._make()
+        return value
+
+    async def close(self, close: Callable[[_T], Coroutine[Any, Any, None]]) -> None:
+        """Calls `close` for each value, on its own loop."""
+        for home, value in self._values.copy().items():
+            await home.run(partial(close, value))
+
+
+async def at_end_of_loop(work: Callable[[], Awaitable[None]]) -> AsyncGenerator[None]:
+    """Start this generator and keep it. `asyncio.run` closes it at its end, which runs `work`."""
+    try:
+        yield
+    finally:
+        await work()

@@ -1,0 +1,110 @@
+"""A table is whole, or says that it is not."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from typer.testing import CliRunner
+
+import raftbook
+from cli.main import app
+from raftbook.client import IncompleteWarning, paging
+from raftbook.client import client as client_module
+from raftbook.errors import ProblemError
+from raftbook.serving.doors.v1.http.market import MAX_BOOK_DEPTH, MAX_BOOK_ORDERS
+from tests.client.commands import new
+
+
+@pytest.fixture(scope="module")
+def exchange():
+    with raftbook.in_memory("spot") as exchange:
+        for _ in range(8):
+            for _ in range(3):
+                exchange.sell("BTCUSDT", "0.001", price=60_000, account="bob")
+            exchange.buy("BTCUSDT", "0.003", account="alice")
+            exchange.advance(120)
+        yield exchange
+
+
+@pytest.fixture(params=["fills", "ledger", "trades", "candles"])
+def read(request, exchange):
+    method = getattr(exchange, request.param)
+    return partial(method, account="alice") if request.param in ("fills", "ledger") else partial(method, "BTCUSDT")
+
+
+@pytest.mark.parametrize("size", [4, 7])
+def test_all_pages_equal_one_large_page(read, size, monkeypatch):
+    whole = read(limit=999)
+    for name in ("ROWS", "TRADES", "CANDLES"):
+        monkeypatch.setattr(paging, f"{name}_PER_PAGE", size)
+    assert len(whole) > size
+    assert read(limit="all") == whole
+
+
+def test_a_table_knows_if_it_was_cut(read):
+    count = len(read(limit="all"))
+    assert [read(limit=limit).is_cut for limit in (count - 1, count, "all")] == [True, False, False]
+    for wrong in (0, -1, "ALL", 10**6):
+        with pytest.raises(ProblemError, match="limit"):
+            read(limit=wrong)
+
+
+def test_only_a_default_limit_warns(read, monkeypatch):
+    read().to_pandas()
+    for name in ("ROWS", "CANDLES"):
+        monkeypatch.setattr(paging, f"DEFAULT_{name}", 5)
+    read(limit=5).to_pandas()
+    with pytest.warns(IncompleteWarning, match='limit="all"') as told:
+        assert len(read().to_pandas()) == 5
+    assert told[0].filename == __file__
+
+
+def test_a_limit_keeps_the_right_end(exchange):
+    assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2)] == [23, 24]
+    assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2, from_trade_id=3)] == [3, 4]
+    assert exchange.candles("BTCUSDT", limit=2) == exchange.candles("BTCUSDT")[-2:]
+
+
+def test_ended_orders_have_more_than_one_page(exchange, monkeypatch):
+    monkeypatch.setattr(client_module, "ORDERS_PER_PAGE", 5)
+    assert len(exchange.orders(status="closed")) == 32
+
+
+async def test_all_of_a_history_with_a_gap_warns(client):
+    async def ask(read, **parameters):
+        answer = await client._read("/v1/trades/ACME", read, **parameters)
+        answer.headers["Raftbook-Complete-From"] = "7"
+        return answer
+
+    with pytest.warns(IncompleteWarning, match="before log index 7"):
+        assert (await paging.trades(ask, {}, "all", None)).complete_from == 7
+
+
+async def test_a_book_at_its_default_depth_warns(client, monkeypatch):
+    assert client_module.DEFAULT_DEPTHS == {2: MAX_BOOK_DEPTH, 3: MAX_BOOK_ORDERS}
+    monkeypatch.setitem(client_module.DEFAULT_DEPTHS, 2, 1)
+    await client.submit(new("a0"))
+    (await client.book("ACME", depth=1)).to_pandas()
+    with pytest.warns(IncompleteWarning, match="default depth"):
+        (await client.book("ACME")).to_pandas()
+
+
+@pytest.mark.parametrize("status", ["trading", "auction"])
+async def test_a_whole_book_has_the_form_of_any_other(client, status, monkeypatch):
+    await client.set_status("ACME", status)
+    await client.submit_many([new("a0"), new("a1"), new("a2"), new("b0", side="sell", account="bob")])
+    whole = [await client.book("ACME", level=level) for level in (2, 3)]
+    monkeypatch.setattr(client_module, "DEFAULT_DEPTHS", {2: 1, 3: 1})
+    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
+    assert [await client.book("ACME", level=level, depth="all") for level in (2, 3)] == whole
+
+
+def test_the_command_line_says_that_there_are_more(served, monkeypatch):
+    monkeypatch.setattr(paging, "DEFAULT_ROWS", 2)
+    with raftbook.connect(served.first) as client:
+        client.submit_many([new(f"{side}{n}", side=side, account=side) for n in range(3) for side in ("buy", "sell")])
+    for options, rows in (((), 2), (("--limit", "2"), 2), (("--limit", "all"), 3)):
+        result = CliRunner().invoke(app, ["trades", "ACME", "--url", served.first, "-o", "csv", *options])
+        assert len(result.stdout.splitlines()) == 1 + rows
+        assert ("--limit all" in result.stderr) == (not options)

@@ -1,0 +1,186 @@
+"""However a program shares a client, a command gets a report, or OutcomeUnknownError, or is not sent."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import multiprocessing
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+
+import raftbook
+from cli.common.submission import _report
+from raftbook.client import RaftbookClient
+from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.serving.process.node_app import NodeApp
+from tests.client.commands import new, numbered
+from tests.client.two_nodes import PATIENCE_S
+
+
+async def buy(client, account, count=1):
+    for _ in range(count):
+        assert (await client.buy("ACME", 1, price=10, account=account))["status"] == "accepted"
+
+
+def count_of(served, account):
+    with raftbook.connect(served.first) as client:
+        return len(client.orders(account=account))
+
+
+@pytest.mark.parametrize("threads", [1, 3])
+def test_each_call_may_have_its_own_loop(served, threads):
+    client, account = RaftbookClient(served.urls), f"loops{threads}"
+    with ThreadPoolExecutor(threads) as pool:
+        list(pool.map(lambda count: asyncio.run(buy(client, account, count)), [1, 3, 1, 3, 3]))
+    asyncio.run(client.aclose())
+    with pytest.raises(RuntimeError, match="closed"):
+        asyncio.run(buy(client, account))
+    assert count_of(served, account) == 11
+
+
+@pytest.mark.filterwarnings("ignore:asynchronous generator .* was scheduled after")  # Those of httpx.
+def test_a_generator_sends_its_last_command_while_the_loop_ends(served):
+    client = RaftbookClient(served.first)
+
+    async def quote():
+        try:
+            yield await buy(client, "last")
+        finally:
+            await client.cancel_all("last")
+
+    async def main():
+        await anext(quoting := quote())
+        return quoting
+
+    asyncio.run(main())
+    assert count_of(served, "last") == 0
+
+
+def test_a_forked_child_has_its_own_connections_or_is_refused(served):
+    def child():
+        asyncio.run(buy(client, "fork", 2))
+        asyncio.run(client.aclose())
+        with pytest.raises(RuntimeError, match="in each process"), blocking:
+            blocking.buy("ACME", 1, price=10, account="fork")
+
+    client = RaftbookClient(served.first)
+    with asyncio.Runner() as runner, raftbook.connect(served.first) as blocking:
+        runner.run(buy(client, "fork", 2))
+        process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
+        process.start()
+        process.join(PATIENCE_S)
+        assert process.exitcode == 0
+        runner.run(buy(client, "fork"))
+        assert len(blocking.orders(account="fork")) == 5
+
+
+def test_errors_can_go_to_another_process_but_clients_cannot(served):
+    error = copy.deepcopy(ProblemError(404, "unknown_order", "no such order", members={"near": []}))
+    assert (str(error), error.code, error.members) == ("no such order", "unknown_order", {"near": []})
+    with raftbook.connect(served.first) as blocking:
+        for client in (blocking, RaftbookClient(served.first)):
+            for duplicate in (pickle.dumps, copy.deepcopy):
+                with pytest.raises(TypeError, match="pass its `urls`"):
+                    duplicate(client)
+
+
+def test_streams_refuse_another_loop(served):
+    client = RaftbookClient(served.first)
+    session, feed, book = client.session(), client.feed("trades", "ACME"), client.local_book("ACME")
+    with asyncio.Runner() as runner:
+        for opening in (session.__aenter__(), anext(feed), book.__aenter__()):
+            runner.run(opening)
+        for call in (session.submit(new("s1", account="away")), anext(feed), book.changed()):
+            with pytest.raises(RuntimeError, match="opened in another event loop"):
+                asyncio.run(asyncio.wait_for(call, 1))
+        assert book.stale_since is None
+        runner.run(client.aclose())
+    assert book.stale_since is not None
+    for stream in (session, feed, book):
+        asyncio.run(stream.__aexit__(None, None, None))
+    assert count_of(served, "away") == 0
+
+
+def test_a_condition_that_calls_its_client_does_not_hang(served):
+    with (
+        raftbook.connect(served.first) as client,
+        client.local_book("ACME") as book,
+        pytest.raises(RuntimeError, match="its own client"),
+    ):
+        book.wait_until(lambda _: client.orders())
+
+
+def test_a_pipeline_of_a_closed_client_names_its_commands(served, monkeypatch):
+    monkeypatch.setattr("raftbook.client.blocking._CLOSE_S", 0.01)
+    with raftbook.connect(served.first) as client:
+        next(reports := client.pipeline(numbered(3)))
+    with pytest.raises(OutcomeUnknownError) as raised:
+        next(reports)
+    assert raised.value.positions == (1, 2)
+
+
+async def test_a_closed_session_says_so(client):
+    async with client.session() as session:
+        pass
+    with pytest.raises(UnreachableError, match="session is closed"):
+        session.send(new("a0"))
+
+
+async def test_a_client_is_closed_while_it_waits(nodes, client):
+    nodes.service.stall()
+    waiting = asyncio.create_task(client.submit(new("a0")))
+    await asyncio.sleep(0.5)
+    await client.aclose()
+    with pytest.raises(OutcomeUnknownError, match="closed"):
+        await waiting
+
+
+def spoiled(nodes, path, spoil):
+    """A client whose answers at `path` pass through `spoil`, after the node has handled the request."""
+    node = httpx.ASGITransport(NodeApp(nodes.service))
+
+    async def handle(request):
+        response = await node.handle_async_request(request)
+        await response.aread()
+        return await spoil(response) if request.url.path.startswith(path) else response
+
+    return RaftbookClient(nodes.first, transport=httpx.MockTransport(handle))
+
+
+async def fault(_):
+    raise RuntimeError("a fault")
+
+
+async def half(response):
+    return httpx.Response(200, content=response.content[:20])
+
+
+@pytest.mark.parametrize("spoil", [fault, half])
+@pytest.mark.parametrize("method", ["submit_many", "submit_once", "pipeline"])
+async def test_any_failure_after_the_send_is_an_unknown_outcome(nodes, method, spoil):
+    async with spoiled(nodes, "/v1/commands", spoil) as client:
+        call = getattr(client, method)(numbered(2))
+        with pytest.raises(OutcomeUnknownError) as raised:
+            await (anext(call) if method == "pipeline" else call)
+        assert raised.value.client_order_ids == ("a0", "a1")
+        assert len(await client.orders(consistency="linearizable")) == 2
+
+
+async def test_a_pipeline_that_breaks_gives_the_reports_that_it_has(nodes):
+    nodes.service.stall()
+    async with spoiled(nodes, "/v1/submissions", fault) as client:
+        reports = client.pipeline([new("a0", side="up"), new("a1"), new("a2", side="up")])
+        assert (await anext(reports))[1]["status"] == "rejected"
+        with pytest.raises(OutcomeUnknownError) as raised:
+            await anext(reports)
+    assert raised.value.positions == (1, 2)
+    assert [report["status"] for report in raised.value.reports] == ["pending", "rejected"]
+
+
+async def test_the_command_line_keeps_its_report_when_the_node_falls_silent(nodes):
+    nodes.service.stall()
+    async with spoiled(nodes, "/v1/submissions", lambda _: asyncio.Event().wait()) as client:
+        assert (await _report(client.at(nodes.first), new("a0"), 3))["status"] == "pending"
