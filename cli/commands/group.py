@@ -34,7 +34,7 @@ _AGAIN: Final = "run the same command again: it adds only what is missing"
 _FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range")
 """These refusals use up the reference of a deposit, and every import has the same reference."""
 _SHEET: Final = "The sheet of a workbook, if several have people."
-_COLUMN: Final = "Which column has the name, first, last, email or id, such as name=Pupil. email= reads no addresses."
+_COLUMN: Final = "The column of name, first, last, email, id, account or an asset, such as name=Pupil, USD=3 or skip=4."
 _NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 

@@ -33,6 +33,7 @@ def match(
     book: bool = options.flag("--book", "Print the book of each instrument at the end."),
     strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
     sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Names a column, such as price=Bid or skip=3."),
     output: options.Output = None,
 ) -> None:
     """Runs commands from standard input through the matching engine and prints the events.
@@ -59,7 +60,10 @@ def match(
     symbols = list(matcher.exchange.instruments)
     # Recorded order flow names no symbol.
     reader = OrderFileReader(
-        {"symbol": symbols[0]} if len(symbols) == 1 else {}, is_live=not _is_file(sys.stdin), sheet=sheet
+        {"symbol": symbols[0]} if len(symbols) == 1 else {},
+        is_live=not _is_file(sys.stdin),
+        sheet=sheet,
+        columns=named or (),
     )
     write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
     write(matcher.instrument_events)

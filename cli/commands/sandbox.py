@@ -50,6 +50,7 @@ class Market(NamedTuple):
     prices: list[str] | None = options.text(
         "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
     )
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --prices: such as price=Bid or time=1.")
     speed: float = options.duration(
         "--speed", "How many seconds of the market pass in one. Default: 1.", metavar="N", default=1.0
     )
@@ -57,9 +58,8 @@ class Market(NamedTuple):
     def asked(self, port: int, limits: Any) -> Options:
         wanted = () if self.symbols is None else tuple(self.symbols.split(","))
         files = self.config, self.exchange_info
-        return Options(
-            port, self.seed, self.still, self.nodes, *files, wanted, tuple(self.prices or ()), self.speed, limits
-        )
+        prices, columns = tuple(self.prices or ()), tuple(self.named or ())
+        return Options(port, self.seed, self.still, self.nodes, *files, wanted, prices, self.speed, limits, columns)
 
 
 def _limits(default: str) -> Any:

@@ -13,7 +13,7 @@ import stat
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import TYPE_CHECKING, Final
@@ -57,13 +57,14 @@ def submit_file(
     batch: str | None,
     from_line: int,
     sheet: str | None = None,
+    columns: Sequence[str] = (),
 ) -> None:
     """Submits the commands in `file` ("-" is standard input) from a line on. Exits with 1 if one was refused.
 
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
     """
     lost_answers = LostAnswers(default_path())
-    with commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet) as (commands, count):
+    with commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet, columns) as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers)
         try:
             with progress_bar("submitting", count) as advance:
@@ -96,7 +97,13 @@ def submit_file(
 
 @contextlib.contextmanager
 def commands_of(
-    file: str, decimals: NodeDecimals, lost_answers: LostAnswers, batch: str | None, from_line: int, sheet: str | None
+    file: str,
+    decimals: NodeDecimals,
+    lost_answers: LostAnswers,
+    batch: str | None,
+    from_line: int,
+    sheet: str | None,
+    columns: Sequence[str] = (),
 ) -> Iterator[tuple[AsyncIterator[FileCommand | Json], int | None]]:
     """Yields the commands as they are sent, and their number unless it is a pipe. A dry run reads them here too.
 
@@ -107,11 +114,16 @@ def commands_of(
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            lines = lines_of_file(name, descriptor, decimals, sheet)
+            lines = lines_of_file(name, descriptor, decimals, sheet, columns)
             order_file = OrderFile(name, lines, rows, batch=batch or "", decimals=decimals)
             yield _in_turn(order_file.commands(from_line)), order_file.count
         elif batch is None:
-            yield _from_pipe(lines_of_pipe(name, descriptor, decimals, sheet), from_line, lost_answers, decimals), None
+            yield (
+                _from_pipe(
+                    lines_of_pipe(name, descriptor, decimals, sheet, columns), from_line, lost_answers, decimals
+                ),
+                None,
+            )
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
 

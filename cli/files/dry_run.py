@@ -259,12 +259,22 @@ def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFo
 
 
 def dry_run_file(
-    file: str, *, access: Access, output: OutputFormat | None, batch: str | None, from_line: int, sheet: str | None
+    file: str,
+    *,
+    access: Access,
+    output: OutputFormat | None,
+    batch: str | None,
+    from_line: int,
+    sheet: str | None,
+    columns: Sequence[str] = (),
 ) -> None:
     """The same for each line of `file`, which is held in memory. Each command sees the effects of those before it."""
     decimals = NodeDecimals(access)
     try:
-        with commands_of(file, decimals, LostAnswers(default_path()), batch, from_line, sheet) as (arriving, _):
+        with commands_of(file, decimals, LostAnswers(default_path()), batch, from_line, sheet, columns) as (
+            arriving,
+            _,
+        ):
             entries = asyncio.run(_all_of(arriving))
     except UnreadableLinesError as error:
         for line, fault in error.faults:

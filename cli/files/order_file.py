@@ -15,7 +15,7 @@ import asyncio
 import os
 from array import array
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import UTC, datetime
 from hashlib import blake2b
@@ -73,10 +73,10 @@ def _id_field(document: Json) -> str:
 
 
 async def lines_of_pipe(
-    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None
+    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
 ) -> AsyncIterator[Line]:
     """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
-    reader = OrderFileReader(is_live=True, sheet=sheet, today=datetime.now(UTC).date())
+    reader = OrderFileReader(is_live=True, sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     while True:
         if IS_WINDOWS:
             chunk = await _read_in_thread(descriptor)
@@ -160,12 +160,14 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     return document
 
 
-def lines_of_file(name: str, descriptor: int, decimals: Decimals, sheet: str | None = None) -> Iterator[Line]:
+def lines_of_file(
+    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
+) -> Iterator[Line]:
     """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.
     """
-    reader = OrderFileReader(sheet=sheet, today=datetime.now(UTC).date())
+    reader = OrderFileReader(sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     try:
         with os.fdopen(descriptor, "rb", closefd=False) as stream:
             for line in chain.from_iterable(read_batches(stream, reader)):

@@ -18,6 +18,7 @@ class Options(NamedTuple):
     prices: tuple[str, ...] = ()
     speed: float = 1.0
     limits: Literal["none", "binance"] = "none"
+    columns: tuple[str, ...] = ()
 
 
 def ccxt_addresses(url: str) -> dict[str, object]:

@@ -96,9 +96,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     rules_by_instrument = {instrument_of(one): one for one in rules.symbols}
     instruments = list(rules_by_instrument if markets is None else markets.instruments)
     may_add = markets is None and options.exchange_info is None
-    recordings, added = _recordings(
-        options.prices, [one.symbol for one in instruments], wanted, folder, may_add=may_add
-    )
+    recordings, added = _recordings(options, [one.symbol for one in instruments], wanted, folder, may_add=may_add)
     instruments += added
     rules_by_instrument |= added
     if wanted:
@@ -146,6 +144,8 @@ def _check(options: Options) -> None:
         raise ConfigError(f"--speed: give a number above 0 and up to {_MOST_SPEED:,}")
     if options.config is not None and options.exchange_info is not None:
         raise ConfigError("--config and --exchange-info both say what is traded; leave one out")
+    if options.columns and not options.prices:
+        raise ConfigError("--column names a column in a file of prices; add --prices FILE")
     if options.still and (options.prices or options.speed != 1):
         raise ConfigError("--prices and --speed need a market that moves; remove --still, or remove these options")
 
@@ -171,14 +171,14 @@ def _nodes(options: Options) -> tuple[NodeConfig, ...]:
 
 
 def _recordings(
-    given: Sequence[str], symbols: Sequence[str], wanted: Sequence[str], folder: Path, *, may_add: bool
+    options: Options, symbols: Sequence[str], wanted: Sequence[str], folder: Path, *, may_add: bool
 ) -> tuple[dict[str, Recording], dict[AddInstrument, SymbolRules]]:
     """The recordings by symbol. If it `may_add`, also the instruments that `symbols` lack, with their rules."""
     added: dict[AddInstrument, SymbolRules] = {}
     recordings: dict[str, Recording] = {}
-    for number, text in enumerate(given):
+    for number, text in enumerate(options.prices):
         name, file = ("", text) if "=" not in text or Path(text).exists() else text.split("=", 1)
-        recording = read_recording(Path(file).expanduser(), folder / f"prices-{number}")
+        recording = read_recording(Path(file).expanduser(), folder / f"prices-{number}", options.columns)
         known = [*symbols, *(one.symbol for one in added)]
         assets = assets_of(name) if name else recording.assets
         symbol = name if name in known else "".join(assets) if assets else name or recording.symbol or ""

@@ -22,7 +22,7 @@ from raftbook.vocabulary.types import OrderStatus, Side
 
 app = typer.Typer()
 
-WITH_FILE: Final = ("file", "batch", "from_line", "sheet", "dry_run", "output", *Access._fields)
+WITH_FILE: Final = ("file", "batch", "from_line", "sheet", "named", "dry_run", "output", *Access._fields)
 """Parameters of `submit` that go with --file."""
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
 """What `replace` can change."""
@@ -64,6 +64,7 @@ def submit(
     ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --file: such as price=Bid or skip=3."),
     order: Order,
     links: Links,
     wait: str = options.choice(
@@ -93,14 +94,18 @@ def submit(
         if dry_run:
             from cli.files.dry_run import dry_run_file
 
-            dry_run_file(file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet)
+            dry_run_file(
+                file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet, columns=named or ()
+            )
         else:
             from cli.files.bulk_submission import submit_file
 
-            submit_file(file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet)
+            submit_file(
+                file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet, columns=named or ()
+            )
         return
-    if batch is not None or from_line > 1 or sheet is not None:
-        raise WrongUsageError("--batch, --from-line and --sheet need --file; add a file of orders, or leave them out")
+    if batch is not None or from_line > 1 or sheet is not None or named:
+        raise WrongUsageError("--column, --batch, --from-line and --sheet need --file; add a file, or leave them out")
     has_amount = order["spend"] is not None or order["proceeds"] is not None
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):
         if order[name] is None:

@@ -11,7 +11,8 @@ from typing import Final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.spellings import field_named
-from raftbook.formats.order_files.rows import DELIMITERS, plain_name
+from raftbook.formats.order_files.columns import plain_name
+from raftbook.formats.order_files.rows import DELIMITERS
 
 TIME_NAMES: Final = (
     "localtimestamp",  # Tardis sorts its rows by this one.
@@ -77,25 +78,26 @@ def refuse_binary(beginning: bytes) -> None:
             )
 
 
-def refuse_by_names(names: Iterable[str]) -> None:
+def refuse_by_names(names: Iterable[str], *, may_have_sides: bool = False) -> None:
     """Raises InvalidCommandError if columns or JSON fields with these names hold market data."""
     written = {plain_name(name): name for name in names}
     for kind, signs in _KINDS_BY_NAMES.items():
         for sign in signs.split():
             if all(name in written for name in sign.split("+")):
                 raise _refusal(kind, "it has " + ", ".join(repr(written[name]) for name in sign.split("+")))
-    if advice_on_prices(written.values()) and not has_sides(written.values()):
-        raise _refusal("prices", "it has a time and a price, but no side")
+    if advice_on_prices(written.values()) and not (may_have_sides or has_sides(written.values())):
+        raise _refusal("prices", "it has a time and a price, but no side such as buy or sell")
 
 
-def refuse_by_cells(cells: Sequence[str]) -> None:
+def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> None:
     """The same for a row that names no columns of orders: it may name others, or hold values."""
-    refuse_by_names(cells)
+    refuse_by_names(cells, may_have_sides=may_have_sides)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
     if len(numbers) < _FEWEST_NUMBERS and cells[1:] and set(cells[1:]) <= set(numbers) and _TIME.fullmatch(cells[0]):
         raise _refusal("prices", "its rows have a time and a number")
-    if len(numbers) < _FEWEST_NUMBERS or not (has_time or len(numbers) >= len(cells) - 1):
+    has_only_numbers = len(numbers) >= len(cells) - 1 and not may_have_sides
+    if len(numbers) < _FEWEST_NUMBERS or not (has_time or has_only_numbers):
         return
     prices = [float(cell) for cell in cells[1 : 1 + _CANDLE_PRICES] if _NUMBER.fullmatch(cell)]
     if len(prices) == _CANDLE_PRICES and (prices[1], prices[2]) == (max(prices), min(prices)):
@@ -105,10 +107,10 @@ def refuse_by_cells(cells: Sequence[str]) -> None:
     raise _refusal("market data", "its rows have only numbers")
 
 
-def refuse_by_line(line: bytes) -> None:
+def refuse_by_line(line: bytes, *, may_have_sides: bool = False) -> None:
     """The same for a line of text, or for the first row in a JSON array of arrays."""
     row = line.decode(errors="replace").partition("]")[0]
-    refuse_by_cells([cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)])
+    refuse_by_cells([cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)], may_have_sides=may_have_sides)
 
 
 def _refusal(kind: str, evidence: str) -> InvalidCommandError:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import date
 from itertools import islice
 from typing import Final
@@ -11,15 +11,20 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.typed.spellings import field_named, is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.order_files.columns import named_columns
 from raftbook.formats.order_files.fix_log import FixLog, is_fix
 from raftbook.formats.order_files.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
 from raftbook.formats.order_files.market_data import refuse_binary, refuse_by_line, refuse_by_names
+from raftbook.formats.order_files.order_columns import WORDS, fit
 from raftbook.formats.order_files.order_flow import flow_of
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
 from raftbook.formats.order_files.tables import Table
 from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
 
 _WHITE_SPACE: Final = b" \t\r\n"
+_FEWEST_CELLS: Final = 3
 _FILLED_LINE: Final = re.compile(rb"(\S[^\n]*)(\n?)")
 _ARRAY: Final = re.compile(rb"\[\s*([{\]]|$)")
 _ARRAY_OF_ARRAYS: Final = re.compile(rb"\s*\[\s*\[")
@@ -41,13 +46,15 @@ class OrderFileReader:
         is_live: bool = False,
         sheet: str | None = None,
         today: date | None = None,
+        columns: Sequence[str] = (),
     ) -> None:
         """`defaults`: fields that the file may not hold, such as the symbol of recorded order flow.
 
         `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
-        JSON, and empty input is no error.
+        JSON unless it looks like a table, and empty input is no error.
 
         `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table get a warning.
+        `columns`: texts such as quantity=Lots, which name the columns of a table.
         """
         self.notes: list[str] = []
         """Sentences about what was skipped or is in doubt; complete after `finish`."""
@@ -55,6 +62,7 @@ class OrderFileReader:
         self._is_live = is_live
         self._sheet = sheet
         self._today = today
+        self._named = named_columns(columns, field_named, "those of an order, such as symbol, side, quantity and price")
         self._unpacker = Unpacker()
         self._splitter = LineSplitter()
         self._begun = b""
@@ -99,6 +107,8 @@ class OrderFileReader:
             return []
         elif self._sheet is not None:
             raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
+        elif self._named and (self._format is not None or self._begun.lstrip().startswith((b"{", b"["))):
+            raise InvalidCommandError("this is JSON, FIX or recorded order flow, not a table; leave out --column")
         text, self._begun = self._begun, b""
         return self._take(text)
 
@@ -124,12 +134,17 @@ class OrderFileReader:
                 return True
         if not (is_all or len(lines) == MOST_ROWS_BEFORE_NAMES or any(len(line[1]) > MAX_LINE_BYTES for line in found)):
             return False
-        for line in lines:
-            refuse_by_line(line[:MAX_LINE_BYTES])
-        if self._is_live:
+        rows = [re.split(r'[\s,;|"]+', line[:MAX_LINE_BYTES].decode(errors="replace")) for line in lines]
+        values = sum(len(row) >= _FEWEST_CELLS and any(map(is_number, row)) for row in rows)
+        has_sides = any(WORDS.field_of(cell) == "side" or is_word_of("side", cell) for row in rows for cell in row)
+        for line in () if self._named else lines:  # A large file of market data is refused before it is read.
+            refuse_by_line(line[:MAX_LINE_BYTES], may_have_sides=has_sides)
+        if self._is_live and not self._named and (3 * values < len(rows) or not values or lines[0].startswith(b"[")):
             self._format = JsonLines()
-        else:
-            self._whole = []
+            return True
+        if self._is_live and not is_all:  # A pipe may never end, so unknown columns are refused at once.
+            self._table(self._begun.rpartition(b"\n")[0], [])
+        self._whole = []
         return True
 
     def _begins_document(self, first: bytes) -> bool:
@@ -150,13 +165,16 @@ class OrderFileReader:
             else:
                 self.notes.append("the array is empty; it has no orders")
             return lines
+        return list(self._table(text, self.notes).lines())
+
+    def _table(self, text: bytes, notes: list[str]) -> Table:
         if may_be_workbook(text):
             from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
 
-            sheet = sheet_of_workbook(text, self.notes, self._sheet)
+            sheet = sheet_of_workbook(text, notes, self._sheet, self._named)
         else:
-            sheet = sheet_of_text(text)
-        return list(Table(sheet, self.notes, self._defaults, self._today).lines())
+            sheet = sheet_of_text(text, lambda cells: fit(cells, self._named), " ")
+        return Table(sheet, notes, self._defaults, self._today, self._named)
 
 
 def _refuse_market_data(first_object: bytes) -> None:

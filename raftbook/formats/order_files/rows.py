@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.spellings import column_named
+from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.order_files.columns import Named
+from raftbook.formats.order_files.order_columns import fit, usual_names
 
 DELIMITERS: Final = ",;\t|"
 MOST_ROWS_BEFORE_NAMES: Final = 50
-_FEWEST_KNOWN_NAMES: Final = 2
 _MOST_NOTED: Final = 5
 _LETTERS: Final = 26
 ERROR_TEXT: Final = re.compile(r"#(N/A|NV|N/D|[A-Z/0]+[!?]|#+)|Err:[0-9]{3}")
@@ -47,14 +48,28 @@ class Sheet(NamedTuple):
     rows: Callable[[], Iterator[Row]]
     delimiter: str = ""
 
-    def names(self) -> Row | None:
-        """The row with the names of the columns."""
-        best = max(islice(self.rows(), MOST_ROWS_BEFORE_NAMES), key=lambda row: _known_names(row.cells), default=None)
-        return best if best is not None and _known_names(best.cells) >= _FEWEST_KNOWN_NAMES else None
+    def top(self) -> list[Row]:
+        return list(islice(self.rows(), MOST_ROWS_BEFORE_NAMES))
+
+    def names(self, named: Named = ()) -> Row | None:
+        """The row with the column names of orders."""
+        best = max(self.top(), key=lambda row: fit(row.cells, named), default=None)
+        return best if best is not None and fit(best.cells, named) else None
 
 
-def plain_name(name: str) -> str:
-    return "".join(filter(str.isalnum, name.casefold()))
+def below_titles(rows: Sequence[Row]) -> Row:
+    """The first row that is no title. A title is narrower than most rows, and has no number beside other cells."""
+    width = sorted(len(row.cells) for row in rows)[len(rows) // 2] if rows else 0
+    for row in rows:
+        filled = list(filter(None, row.cells))
+        if (len(row.cells) >= width and len(filled) >= min(width, 2)) or any(map(is_number, filled[1:])):
+            return row
+    return rows[0] if rows else Row(1, [])
+
+
+def no_names(first: Row) -> Row:
+    """Stands for the column names of a table that has none."""
+    return Row(first.number - 1, [""] * len(first.cells))
 
 
 def place_of(cell_name: str) -> int:
@@ -93,7 +108,7 @@ def skipped(numbers: Sequence[int], why: str) -> list[str]:
 def names_columns(line: bytes) -> bool:
     """Whether a table can begin with this line."""
     text = line.decode(errors="replace")
-    return _known_names(text.split(_delimiter([text], _known_names))) >= _FEWEST_KNOWN_NAMES
+    return any(usual_names(text.split(delimiter)) for delimiter in DELIMITERS)
 
 
 def decoded(text: bytes) -> str:
@@ -103,17 +118,19 @@ def decoded(text: bytes) -> str:
         return text.decode("cp1252", errors="replace")  # What Excel on Windows saves as plain CSV.
 
 
-def _known_names(cells: Iterable[str]) -> int:
-    return sum(column_named(cell)[0] is not None for cell in cells)
-
-
-def sheet_of_text(text: bytes, known_names: Callable[[Iterable[str]], int] = _known_names) -> Sheet:
-    """`known_names` counts the cells that name a column."""
+def sheet_of_text(text: bytes, fit_of: Callable[[list[str]], Any], otherwise: str = ",") -> Sheet:
+    """The delimiter gives the best fit of column names. Or else most lines have it, or else it is `otherwise`."""
     lines = [f"{line}\n" for line in decoded(text).split("\n")]  # csv would join the lines of a cell without this.
-    delimiter = _delimiter(lines, known_names)
+    top = [line for line in lines[:MOST_ROWS_BEFORE_NAMES] if line.strip()] or [""]
+    fits = {one: max(fit_of(line.split(one)) for line in top) for one in DELIMITERS}
+    delimiter = max(fits, key=fits.__getitem__)
+    if not fits[delimiter]:
+        counts = {one: sum(one in line for line in top) for one in DELIMITERS[::-1]}  # A comma may be a decimal mark.
+        delimiter = max(counts, key=counts.__getitem__) if 2 * max(counts.values()) >= len(top) else otherwise
 
     def rows() -> Iterator[Row]:
-        reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
+        texts = map(str.strip, lines) if delimiter == " " else lines
+        reader = csv.reader(texts, delimiter=delimiter, skipinitialspace=True, strict=True)
         number = 0
         try:
             for cells in reader:
@@ -125,9 +142,3 @@ def sheet_of_text(text: bytes, known_names: Callable[[Iterable[str]], int] = _kn
             raise InvalidCommandError(detail) from error
 
     return Sheet(rows, delimiter)
-
-
-def _delimiter(lines: Sequence[str], known_names: Callable[[Iterable[str]], int]) -> str:
-    """The delimiter that gives the most known column names in one line."""
-    first = lines[:MOST_ROWS_BEFORE_NAMES]
-    return max(DELIMITERS, key=lambda delimiter: max((known_names(line.split(delimiter)) for line in first), default=0))

@@ -1,13 +1,13 @@
 """Tables with a row of column names: baskets from a broker, a spreadsheet saved as CSV, or copied with tabs.
 
-Columns may stand in any order and under any name that spellings.py knows. An unknown column with values is refused,
-because it could change what the order means.
+Columns may stand in any order. An unknown column with values is refused, because it could change what the order means.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
 from datetime import date
 from itertools import takewhile
 from typing import Final
@@ -16,19 +16,22 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
-from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, shown_mark, split_units
-from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure
+from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, is_number, shown_mark, split_units
+from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
+from raftbook.formats.order_files.columns import SKIP, Named, places_named, plain_name, read_as
 from raftbook.formats.order_files.lines import Line, command_line
-from raftbook.formats.order_files.market_data import advice_on_prices, refuse_by_names
+from raftbook.formats.order_files.market_data import advice_on_prices, refuse_by_cells, refuse_by_names
+from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, advice, holds, side_in
 from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old
 from raftbook.formats.order_files.rows import (
     ERROR_TEXT,
     Row,
     Sheet,
+    below_titles,
     cell_name,
     error_fault,
     lines_named,
-    plain_name,
+    no_names,
     skipped,
 )
 from raftbook.formats.order_files.split_numbers import SplitNumbers
@@ -40,6 +43,7 @@ _PROSE: Final = frozenset({"name", "description", "comment", "comments", "note",
 _WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
 """Columns that match no field of a command. They are skipped."""
 _OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
+_NO_NAMES: Final = "there is no row with the column names"
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
 _LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
 """What programs write for a missing value, and for a long number that they have rounded."""
@@ -48,10 +52,12 @@ _LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re
 class Table:
     """Turns the rows below the column names into commands.
 
-    It reads the rows twice: first to find out how numbers are written, then for the orders.
+    It reads the rows several times: first to find out what columns hold and how numbers are written.
     """
 
-    def __init__(self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str], today: date | None = None) -> None:
+    def __init__(
+        self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str], today: date | None = None, named: Named = ()
+    ) -> None:
         """`defaults` are fields that no column gives. `notes` gets a sentence for what is skipped or in doubt.
 
         Raises InvalidCommandError if the table as a whole has no orders.
@@ -62,15 +68,16 @@ class Table:
         self._today = today
         self._warnings: dict[str, tuple[str, list[int]]] = {}
         """A kind of doubt -> the sentence about its first line, and all its lines."""
-        self._names_at, self._names = self._find_names()
-        self._columns = self._find_columns()
-        self._units = self._find_units()
-        self._sides = [place for place, field in self._columns.items() if field in ("side", "op")]
+        self._names_at, self._names = self._find_names(named)
+        self._given = places_named(self._names, named)
+        self._columns = self._usual_columns(dict(named))
         self._is_list_of_orders = _STATE_OF_ORDER.issubset(map(plain_name, self._names))
         self._statuses = self._places("status")
         self._times = self._places(*_TIMES)
         self._filled = self._places("filledquantity")
         self._currencies = self._places("currency")
+        self._add_other_columns(dict(named))
+        self._units = self._find_units()
         numbers = [place for place, field in self._columns.items() if field in NUMBERS]
         self._splits = SplitNumbers(len(self._names), numbers, self._places(*_PROSE))
         self._marks = self._survey()
@@ -101,7 +108,11 @@ class Table:
             self._warn(row, "stop", f"{sentence}; to set it yourself, use the type stop_limit")
 
     def _places(self, *plain_names: str) -> list[int]:
-        return [place for place, name in enumerate(self._names) if plain_name(name) in plain_names]
+        return [at for at, name in enumerate(self._names) if plain_name(name) in plain_names and at not in self._given]
+
+    @property
+    def _sides(self) -> list[int]:
+        return [place for place, field in self._columns.items() if field in ("side", "op")]
 
     def _warn(self, row: Row, kind: str, sentence: str) -> None:
         _, numbers = self._warnings.setdefault(kind, (sentence, []))
@@ -152,37 +163,89 @@ class Table:
         is_named = first.casefold().rstrip(":") in _TOTALS
         return is_named and all(row.cell(place) in ("", first) for place in self._sides)
 
-    def _find_names(self) -> tuple[int, list[str]]:
-        names = self._sheet.names()
+    def _find_names(self, named: Named) -> tuple[int, list[str]]:
+        names = self._sheet.names(named)
         if names is None:
-            raise InvalidCommandError(
-                "there is no row with the column names; a table of orders begins with a line such as "
-                "symbol,side,quantity,price"
-            )
-        before = takewhile(lambda row: row.number < names.number, self._sheet.rows())
+            top = self._sheet.top()
+            if not any(is_number(cell) for row in top for cell in row.cells):
+                raise InvalidCommandError(f"{_NO_NAMES}; a table begins with a line such as symbol,side,quantity,price")
+            first = below_titles(top)
+            has_side = any(side_in("", cell) for row in top for cell in row.cells)
+            if not named:
+                refuse_by_cells(first.cells, may_have_sides=has_side)
+            names = no_names(first) if any(map(is_number, first.cells)) else first
+        before = takewhile(lambda row: row.number <= names.number and row != names, self._sheet.rows())
         self._notes += skipped([row.number for row in before], "before the column names")
         return names.number, names.cells
 
-    def _find_columns(self) -> dict[int, str]:
-        """Which column holds which field."""
-        refuse_by_names(self._names)
-        columns: dict[int, str] = {}
-        for place, name in enumerate(self._names):
+    def _usual_columns(self, closed: Collection[str]) -> dict[int, str]:
+        """The fields of the columns that the user has named, and of those with the usual names."""
+        names = {place: name for place, name in enumerate(self._names) if place not in self._given}
+        refuse_by_names(names.values(), may_have_sides=True)
+        columns = {place: field for place, field in self._given.items() if field != SKIP}
+        for place, name in names.items():
             if plain_name(name) == "logindex":
                 raise InvalidCommandError(
                     f"column {name!r} belongs to reports or to an order book, not to orders; `raftbook orders -o csv` "
                     "writes orders that can be submitted"
                 )
-            field, _ = column_named(name)
-            if field in columns.values():
-                raise InvalidCommandError(f"two columns hold the {field}, the second is {name!r}; delete one of them")
-            if field is not None:
+            if (field := column_named(name)[0]) and field not in closed:
                 columns[place] = field
-        return columns
+        counts = Counter(columns.values())
+        return {place: field for place, field in columns.items() if counts[field] == 1}
+
+    def _add_other_columns(self, closed: Collection[str]) -> None:
+        """Recognises, skips or refuses each other column that has values."""
+        names, columns = self._names, self._columns
+        # In a table without sides, `Type` may have them.
+        types = [at for at in self._places("type", "ordertype") if not self._sides and "side" not in closed]
+        others = [at for at in range(len(names)) if at in types or not (at in columns or at in self._given)]
+        values: dict[int, list[str]] = {}
+        for row in self._orders() if others else ():
+            for at in others:
+                if row.cell(at) or at in row.faults:
+                    values.setdefault(at, []).append(row.cell(at))
+                    if plain_name(names[at]) in _OF_LISTS:
+                        raise InvalidCommandError(
+                            f"line {row.number} is an order of a list (column {names[at]!r}), and a table cannot link "
+                            "orders; remove such rows, and write each list as JSON"
+                        )
+        with_sides = [at for at, cells in values.items() if holds("side", names[at], cells)]
+        has_account = "account" in (*columns.values(), *map(WORDS.field_of, names))
+        if not (self._sides or with_sides or has_account):
+            refuse_by_names(names)
+        for at, cells in list(values.items()):
+            name = plain_name(names[at])
+            is_index = at == 0 and not name and any(names) and cells == list(map(str, range(len(cells))))  # Of pandas.
+            if name in _WITHOUT_MEANING or is_index:
+                self._notes.append(f"column {names[at] or 1!r} skipped: a command has no such field")
+                del values[at]
+            # In exercises, a timestamp only counts the steps.
+            elif COLUMNS_OF_RECORDS.fullmatch(name) and not (name == "timestamp" and cells[0] in ("0", "1")):
+                raise _refusal_of_records(f"it has the column {names[at]!r}", names)
+        repeated = {field for at in values if at not in columns and (field := column_named(names[at])[0])}
+        taken = {*columns.values(), *closed}
+        found = WORDS.recognise(
+            {at: "side" if at in types else names[at] for at in values},
+            lambda at, field: field not in taken | repeated and holds(field, names[at], values[at]),
+        )
+        columns |= found
+        self._notes += read_as(names, found)
+        unknown = {at: cells for at, cells in values.items() if at not in columns}
+        if unknown or found:
+            self._refuse_records()
+        if unknown:
+            called = ", ".join(repr(names[at]) if names[at] else f"{at + 1} (without a name)" for at in unknown)
+            cause = f"unknown column{'s' * (len(unknown) > 1)} {called}" if any(names) else _NO_NAMES
+            causes = [f"two columns hold the {field}" for field in sorted(repeated - {*closed})] or [cause]
+            how = advice(names, unknown, {*columns.values(), *closed})
+            raise InvalidCommandError("; ".join([*causes, *read_as(names, found), how]))
+        if not self._sides and any(self._orders()):
+            raise InvalidCommandError(advice(names, {}, ()))
 
     def _find_units(self) -> dict[int, str]:
         """The units in the names of the columns. Each number gets that of its column, and the instrument checks it."""
-        units = {place: unit for place in self._columns if (unit := column_named(self._names[place])[1])}
+        units = {place: unit for place in self._columns if (unit := _unit(self._names[place], self._columns[place]))}
         for place, unit in units.items():
             name = self._names[place]
             if is_money_as_quantity(self._columns[place], unit):
@@ -216,10 +279,8 @@ class Table:
             self._warn(row, "measures", f"{' and '.join(measures)} are taken as the same unit")
 
     def _survey(self) -> dict[str, frozenset[str]]:
-        """Reads all rows once, to find columns without a meaning, totals, and the decimal marks of the numbers."""
+        """Reads all rows once, to find totals and the decimal marks of the numbers."""
         marks: dict[str, set[str]] = {field: set() for field in self._columns.values() if field in NUMBERS}
-        others = {place: name for place, name in enumerate(self._names) if place not in self._columns}
-        unknown: list[str] = []
         left_out: dict[str, list[int]] = {}
         count = 0
         for row in self._sheet.rows():
@@ -235,26 +296,6 @@ class Table:
                 # A number of a workbook does not show how its author writes numbers.
                 if field in marks and place not in row.numbers:
                     marks[field].add(shown_mark(row.cell(place)))
-            for place in [place for place in others if row.cell(place) or place in row.faults]:
-                name = others.pop(place)
-                if plain_name(name) in _WITHOUT_MEANING:
-                    self._notes.append(f"column {name!r} skipped: a command has no such field")
-                elif plain_name(name) in _OF_LISTS:
-                    raise InvalidCommandError(
-                        f"line {row.number} is an order of a list (column {name!r}), and a table cannot link orders; "
-                        "remove such rows, and write each list as JSON"
-                    )
-                elif COLUMNS_OF_RECORDS.fullmatch(plain_name(name)):
-                    raise _refusal_of_records(f"it has the column {name!r}", self._names)
-                else:
-                    unknown.append(repr(name) if name else f"without a name (cell {cell_name(place, row.number)})")
-        if unknown:
-            self._refuse_records()
-            raise InvalidCommandError(
-                f"unknown {'column' if len(unknown) == 1 else 'columns'} {', '.join(unknown)}; if the rows are "
-                "orders, use names such as symbol,side,quantity,price,account,time_in_force, and delete the columns "
-                "that are not needed"
-            )
         if not count:
             raise InvalidCommandError("; ".join(["the file has column names, but no orders", *self._notes]))
         self._notes += [note for why, numbers in left_out.items() for note in skipped(numbers, why)]
@@ -270,8 +311,7 @@ class Table:
     def _skip_labels(self) -> None:
         """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
         names = [plain_name(name) for name in self._names]
-        if "orderref" in names and "op" not in self._columns.values():
-            place = names.index("orderref")
+        for place in self._columns.keys() & self._places("orderref") if "op" not in self._columns.values() else ():
             labels = [label for row in self._orders() if (label := row.cell(place))]
             if labels and ("baskettag" in names or len(set(labels)) < len(labels)):
                 del self._columns[place]
@@ -283,6 +323,8 @@ class Table:
                 f"the row has more cells than the {len(self._names)} column names; put a value in quotes if it "
                 f"contains {self._sheet.delimiter!r}"
             )
+        if self._sheet.delimiter == " " and len(row.cells) < len(self._names):
+            raise InvalidCommandError("the row lacks a cell, and blanks do not show which; use commas between cells")
         if self._statuses and (status := self._ended_status(row)):
             raise InvalidCommandError(f"the status is {status!r}, so this order has ended; remove the row")
         if row.text and (split := self._splits.of(row)):
@@ -296,14 +338,26 @@ class Table:
             if fault := _fault(row, place, field):
                 where = f"cell {cell_name(place, row.number)} (column {self._names[place]!r})"
                 raise InvalidCommandError(f"{where} {fault}", field)
-            if text := row.cell(place):
+            if text := self._side(row, place) if field == "side" else row.cell(place):
                 fields[field] = self._number(row, place) if field in NUMBERS else _typed(field, value_of(field, text))
                 if (units := self._units_of(row, place)) and is_number(text):
                     fields[field] = " ".join([str(fields[field]), *units])
                 has_units = has_units or (field in NUMBERS and " " in str(fields[field]))
         if has_units:
             self._check_measures(row, fields)
+        is_at_market = fields["op"] == "new" and str(fields.get("price")).casefold() in AT_MARKET
+        if is_at_market and fields.setdefault("order_type", "market") == "market":
+            del fields["price"]
         return fields
+
+    def _side(self, row: Row, place: int) -> str:
+        """The 1 and 2 of FIX count only under a usual name. Elsewhere, 1 may as well mean to sell."""
+        name, text = self._names[place], row.cell(place)
+        if not text or (column_named(name)[0] == "side" and not re.match(r"[-\u2212(][0-9]", text)):
+            return text
+        if side := side_in(name, text):
+            return side
+        raise InvalidCommandError(f"{text[:40]!r} does not say the side; write buy or sell", "side")
 
     def _number(self, row: Row, place: int) -> str:
         """The number as far as the file decides it. The column counts first, then the other columns."""
@@ -332,6 +386,13 @@ class Table:
             taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")
             self._warn(row, field, f"column {self._names[place]!r}: {doubt}; as it stands, {taken}")
         return value_of(field, text, mark)
+
+
+def _unit(name: str, field: str) -> str:
+    usual, unit = column_named(name)
+    if usual == field or field not in NUMBERS:
+        return unit * (usual == field)
+    return split_name(name)[1] or next((sign for sign in CURRENCY_SIGNS if sign in name), "")
 
 
 def _is_plainly_thousands(text: str, delimiter: str) -> bool:

@@ -15,8 +15,10 @@ from zipfile import BadZipFile, ZipFile
 from python_calamine import CalamineError, CalamineSheet, SheetTypeEnum, SheetVisibleEnum, load_workbook
 
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.columns import Named
 from raftbook.formats.order_files.lines import MAX_LINE_BYTES
 from raftbook.formats.order_files.market_data import has_sides, refuse_binary, refuse_by_cells, refuse_by_line
+from raftbook.formats.order_files.order_columns import usual_names
 from raftbook.formats.order_files.rows import Row, Sheet, skipped
 from raftbook.formats.order_files.unpacking import ZIP
 from raftbook.formats.order_files.unseen import (
@@ -56,7 +58,7 @@ class _Cells(NamedTuple):
     table: list[list[object]]
 
 
-def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None) -> Sheet:
+def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named: Named = ()) -> Sheet:
     """The sheet with this name, or else the first visible one that has the column names of orders.
 
     Raises InvalidCommandError if there is none, or if the workbook was saved with another sheet of orders open.
@@ -71,8 +73,8 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None) -> Sh
     filled = [row.number for row in sheet.rows()]
     end = filled[-1] + 1 if filled else 0
     hidden = {number for rows in unseen.hidden_rows for number in range(rows.start, min(rows.stop, end))}
-    if names := sheet.names():  # They count even if they are hidden.
-        hidden.discard(names.number)
+    if (names := sheet.names(named)) and (usual_names(names.cells) or not callable(name)):
+        hidden.discard(names.number)  # They count even if they are hidden.
         if names.number not in unseen.without_height:  # Otherwise the program writes all rows so.
             for number in unseen.without_height.intersection(range(names.number, len(cells.table) + 1)):
                 for place, value in enumerate(cells.table[number - 1]):
@@ -142,10 +144,14 @@ def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable
 
 def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all_sheets: str) -> str:
     with_orders = [name for name, sheet in visible.items() if _has_orders(sheet)]
+    if not with_orders and len(visible) == 1:
+        return next(iter(visible))  # Its table says what is missing.
     if not with_orders:
         for sheet in visible.values():
             refuse_by_cells((sheet.names() or next(sheet.rows())).cells)
-        raise InvalidCommandError(f"no visible sheet has column names such as symbol,side,quantity,price; {all_sheets}")
+        raise InvalidCommandError(
+            f"no visible sheet has column names such as symbol,side,quantity,price; choose with --sheet; {all_sheets}"
+        )
     first, *others = with_orders
     if others and (opened := active()) in others:
         raise InvalidCommandError(
@@ -158,7 +164,7 @@ def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all
 def _has_orders(sheet: Sheet) -> bool:
     """A list of positions or prices has symbols and numbers too, but no side."""
     names = sheet.names()
-    return names is not None and has_sides(names.cells)
+    return names is not None and usual_names(names.cells) > 0 and has_sides(names.cells)
 
 
 def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:

@@ -10,7 +10,7 @@ The form is recognised by the content, never by the file's name:
 | Binance | klines, trades and aggTrades, with or without column names |
 | freqtrade | candles and trades, as JSON, Feather or Parquet |
 | Tardis, Kraken | trades, and Kraken's OHLCVT |
-| Yahoo, Investing.com, MetaTrader, CryptoDataDownload, Kaggle | candles |
+| Yahoo, Investing.com, MetaTrader, HistData, CryptoDataDownload, Kaggle | candles |
 | any table | a time and open, high, low, close; or a time and a price |
 
 A file may be packed with zip or gzip, or saved by a spreadsheet. It is read as a stream, except for a workbook.

@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from anyascii import anyascii
 
+from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 from raftbook.formats.json.typed.units import split_name
+from raftbook.formats.order_files.columns import (
+    SKIP,
+    Named,
+    Words,
+    given_names,
+    listed,
+    places_named,
+    proposal,
+    read_as,
+)
 from raftbook.formats.order_files.market_data import PRICE_NAMES, TIME_NAMES, column_name
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
-from raftbook.formats.price_files.batches import Batch, text_of, unknown_form
+from raftbook.formats.price_files.batches import Batch, FaultError, text_of, unknown_form
 from raftbook.formats.price_files.times import is_time_of_day, looks_like_time, serial_number
 
 CANDLE: Final = ("open", "high", "low", "close")
@@ -29,6 +40,26 @@ _OTHER_NAMES: Final = {
 }
 """Investing.com and others name the columns in the language of their site."""
 _USUAL_NAMES: Final = {other: name for name, others in _OTHER_NAMES.items() for other in others.split()}
+_WORDS: Final = Words(
+    "daily",
+    price="price px + last trade traded market spot mid",
+    open="open opening + price px bid ask 24h [1-4]",
+    high="high highest max + price px bid ask 24h [1-4]",
+    low="low lowest min + price px bid ask 24h [1-4]",
+    close="close closing + price px bid ask 24h [1-4]",
+    time="time date day ts start + stamp open begin period bar candle window event trade trading unix utc ms",
+)
+FIELDS: Final = ("time", "date", "price", *CANDLE, "symbol")
+_OF_CANDLES: Final = {name: (name, f"{name}price", f"price{name}", name[0]) for name in CANDLE}
+_RIVALS: Final[Mapping[str, Collection[str]]] = {
+    "time": {*TIME_NAMES} - {"date"},
+    "date": {*TIME_NAMES} - {"time"},
+    "price": {*PRICE_NAMES}.union(*_OF_CANDLES.values()),
+    "symbol": _SYMBOL_NAMES,
+    **_OF_CANDLES,
+    "close": (*PRICE_NAMES, *_OF_CANDLES["close"]),
+}
+"""The usual names that do not count if the user names a column for the field."""
 _BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
 
 
@@ -43,6 +74,8 @@ class Columns(NamedTuple):
     """As the file writes them, if it does."""
     spare_time: int | None = None
     """A second column with the time of a candle, in case a spreadsheet has rounded the first."""
+    notes: Sequence[str] = ()
+    """About the columns that have no usual names."""
 
     @property
     def takes_serials(self) -> bool:
@@ -58,10 +91,17 @@ class Columns(NamedTuple):
         return self.names[place] if self.names else ""
 
 
-def find_columns(head: Batch) -> tuple[Columns, int]:
+def find_columns(head: Batch, named: Named = ()) -> tuple[Columns, int]:
     """The columns, and the index of the first row with values. Titles may come first. Raises FaultError."""
     rows = [(index, list(map(text_of, row))) for index, row in enumerate(head.rows[: 2 * MOST_ROWS_BEFORE_NAMES])]
     rows = [(index, cells) for index, cells in rows if any(cells)]
+    try:
+        return (not named and _usual(head, rows)) or _by_words(head, rows, named)
+    except InvalidCommandError as error:
+        raise FaultError(str(error)) from error
+
+
+def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int] | None:
     may_lack_names = True
     for at, (index, cells) in enumerate(rows):
         below = [row for _, row in rows[at + 1 : at + 4]] + [[""]] * 3
@@ -77,12 +117,82 @@ def find_columns(head: Batch) -> tuple[Columns, int]:
         try:
             columns = _by_names(cells, below[0])
         except ValueError as error:
+            if any(map(looks_like_time, below[0])):
+                return None  # The words may be enough. If not, their refusal has advice.
             raise head.fault(index, str(error)) from error
         if columns:
             return columns, last + 1
         # Below unknown names, or below a damaged row, the shape tells nothing.
         may_lack_names &= cells[0].startswith("#") or not (any(cells[1:]) or is_values)
+    return None
+
+
+def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, list[str], list[str]]:
+    """Where the values begin, the names above them (all empty if there are none), and a row of values."""
+    width = sorted(len(row) for _, row in rows)[len(rows) // 2] if rows else 0
+    names = [""] * width
+    for at, (index, row) in enumerate(rows):
+        if len(row) >= width and any(row[1:]):
+            has_names = given_names(names, named) or {*map(_WORDS.field_of, names)} >= {*CANDLE}
+            if has_names or any(map(looks_like_time, row)):
+                return (
+                    index,
+                    names,
+                    max((one for _, one in rows[at : at + 3]), key=lambda one: sum(map(is_number, one))),
+                )
+            names = row
     raise unknown_form()
+
+
+def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> tuple[Columns, int]:
+    """By the user's choice, the usual names, and then by words and values."""
+    index, cells, first = _layout(rows, named)
+    given = places_named(cells, named)
+    closed = {name for field, _ in named for name in _RIVALS.get(field, (field,))}
+    names = [given.get(at, "-" if name in closed else name) for at, name in enumerate(map(_usual_name, cells))]
+    values = {at: cell for at, cell in enumerate(first[: len(cells)]) if at not in given}
+    times = [
+        at
+        for at, cell in values.items()
+        if looks_like_time(cell) or (serial_number(cell) and _WORDS.field_of(cells[at]) == "time")
+    ]
+    dates = [at for at in times if not is_number(values[at])]
+    numbers = [at for at, cell in values.items() if is_number(cell) and at not in times]
+    closed |= {
+        *names,
+        *(field for field, usual in (("time", TIME_NAMES), ("price", PRICE_NAMES)) if {*usual} & {*names}),
+    }
+    found = _WORDS.recognise(
+        {at: "time" if at in dates else cells[at] for at in values},
+        lambda at, field: field not in closed and at in (times if field == "time" else numbers),
+    )
+    names = [found.get(at, name) for at, name in enumerate(names)]
+    clocks = [at for at, cell in values.items() if _is_clock(cell, is_named_so=False)]
+    if "time" in found.values() and len(clocks) == 1:
+        names[names.index("time")], names[clocks[0]] = "date", "time"
+    cause = f"no column has a known name for the {'time' if {*names}.isdisjoint(TIME_NAMES) else 'price'}"
+    try:
+        if columns := _named(cells, names, first):
+            notes = read_as(cells, found) if any(cells) else []
+            return columns._replace(names=cells if any(cells) else (), spare_time=None, notes=notes), index
+    except ValueError as error:
+        cause = str(error)
+    if not _OF_ORDERS.isdisjoint(names) or not (numbers or named):
+        raise unknown_form()
+    numbers.sort(key=lambda at: values[at].isdecimal())  # A whole number may be an id.
+    by_word = {_WORDS.field_of(cells[at]): at for at in sorted(numbers, reverse=True)}
+    fields = {by_word[field]: field for field in CANDLE} if by_word.keys() >= {*CANDLE} else {}
+    if numbers and not fields and {"price", *CANDLE}.isdisjoint(given.values()):
+        fields = {by_word.get("close", by_word.get("price", numbers[0])): "price"}
+    if times and {"time", "date"}.isdisjoint(given.values()):
+        time = min(dates or times, key=lambda at: names[at] not in TIME_NAMES)
+        fields |= {time: "date", clocks[0]: "time"} if clocks and ":" not in values[time] else {time: "time"}
+    for at in reversed(values):
+        kept = [name for place, name in enumerate(names) if fields.get(place) != SKIP]
+        if names[at] in ("date", *_SYMBOL_NAMES) and kept.count(names[at]) > 1:
+            fields.setdefault(at, SKIP)
+    how = f"; {proposal(cells, fields, values)}" if fields and (times or named) else ""
+    raise head.fault(index - any(cells), f"{cause}; {listed(cells)}{how}")
 
 
 def _usual_name(cell: str) -> str:
@@ -105,7 +215,7 @@ def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns 
     def place(*wanted: str) -> int | None:
         name = next((name for name in wanted if name in names), None)
         if name is not None and names.count(name) > 1:
-            raise ValueError(f"two columns have the name {cells[names.index(name)]!r}; delete one of them")
+            raise ValueError(f"two columns have the name {cells[names.index(name)]!r}")
         return None if name is None else names.index(name)
 
     def first(at: int) -> str:
@@ -118,7 +228,7 @@ def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns 
         return None
     is_apart = date is not None and time != date and _is_clock(first(time), is_named_so=time == of_day)
     times = (date, time) if date is not None and is_apart else (time,)
-    candle = [place(name, f"{name}price", f"price{name}", name[0]) for name in CANDLE]
+    candle = [place(*_OF_CANDLES[name]) for name in CANDLE]
     if candle[-1] is None:
         candle[-1] = place(*PRICE_NAMES)
     prices = tuple(at for at in candle if at is not None)

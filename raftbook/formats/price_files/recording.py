@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
 
 from raftbook.errors import InvalidCommandError, PriceFileError
+from raftbook.formats.order_files.columns import Named, named_columns
 from raftbook.formats.order_files.market_data import has_sides, refuse_by_names
 from raftbook.formats.price_files.batches import FaultError, unknown_form
+from raftbook.formats.price_files.columns import FIELDS
 from raftbook.formats.price_files.sources import sources_of
 from raftbook.formats.price_files.spool import read_points, write_spool
 from raftbook.formats.price_files.symbols import assets_of, plain_symbol, symbol_in_name
@@ -38,14 +40,17 @@ class Recording(NamedTuple):
         return read_points(self.spool)
 
 
-def read_recording(path: Path, spool: Path) -> Recording:
+def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Recording:
     """Reads and checks the whole file, and writes its path to `spool`. Raises PriceFileError.
 
     A candle gives its open, its extremes and its close, spread over its length. Trades give the first, lowest, highest
-    and last of each second.
+    and last of each second. `columns` are texts such as price=Bid.
     """
     try:
-        table = _spooled(_table_of(path), spool)
+        named = named_columns(columns, lambda name: name.lower() * (name.lower() in FIELDS), ", ".join(FIELDS))
+        table = _spooled(_table_of(path, named), spool)
+    except InvalidCommandError as error:
+        raise PriceFileError(str(error)) from error
     except FaultError as error:
         raise PriceFileError(f"{path}{', ' if error.place else ''}{error.place}: {error}") from error
     except OSError as error:
@@ -92,14 +97,15 @@ def is_price_file(path: Path) -> bool:
     return not has_sides(names)
 
 
-def _table_of(path: Path) -> Table:
+def _table_of(path: Path, named: Named = ()) -> Table:
     sources = sources_of(path)
     if len(sources) == 1:
-        return Table(sources[0])
+        return Table(sources[0], named)
     tables = []
     for sheet in sources:
         with suppress(FaultError):
-            tables.append(Table(sheet))
+            tables.append(Table(sheet, named))
+    tables = [table for table in tables if not table.columns.notes] or tables
     if len(tables) > 1:
         names = ", ".join(repr(table.source.name) for table in tables)
         raise FaultError(f"the sheets {names} all have prices; hide all but one")

@@ -11,6 +11,7 @@ from math import inf
 from operator import sub
 from typing import Any, Final
 
+from raftbook.formats.order_files.columns import Named
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
 from raftbook.formats.price_files.blemishes import Blemish, Blemishes
@@ -36,12 +37,12 @@ _DIVIDEND: Final = re.compile(r"[0-9.,:/ ]+(dividend|stock split)s?", re.IGNOREC
 class Table:
     """All methods raise FaultError. The attributes other than `columns` are complete after `read`."""
 
-    def __init__(self, source: Source, *, takes_spare_time: bool = False) -> None:
+    def __init__(self, source: Source, named: Named = (), *, takes_spare_time: bool = False) -> None:
         """Reads only the first rows."""
         self.source = source
         with closing(source.batches()) as batches:
             head = _head(batches)
-        self.columns, self._first = find_columns(head)
+        self.columns, self._first = find_columns(head, named)
         if takes_spare_time and self.columns.spare_time is not None:
             self.columns = self.columns._replace(time=(self.columns.spare_time,))
         self.notes: list[str] = []
@@ -92,7 +93,7 @@ class Table:
             raise last.fault(-1, f"the time {shown(self._time_cells(last)[-1])} is too round, so {ROUNDED}")
         if self._is_candles and count == 1:
             self.candle_s = self._length_of_only_candle(last)
-        self.notes = self._blemishes.notes()
+        self.notes = [*self.columns.notes, *self._blemishes.notes()]
         if self._times.has_serials:
             self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
 

@@ -71,7 +71,7 @@ _REWRITES: Final = [
         (r"^/Date\(([0-9]+)([+-][0-9]{4})?\)/$", r"\1"),  # .NET
         (r"^(\w{3} \w{3}) +([0-9]{1,2}) ([0-9:]{8}(?: [A-Z]+| [+-][0-9]{4})?) ([0-9]{4})$", r"\1 \2 \4 \3"),  # ctime
         (r"^([0-9]{8})[ T]([0-9]{2})([0-9]{2})([0-9]{2})[ .]?([0-9]{3,9})(Z?)$", r"\1 \2:\3:\4.\5\6"),  # HistData
-        (r"^([0-9]{8})[T_-]([0-9]{2})([0-9]{2})([0-9]{2})(Z|[+-][0-9]{4})?$", r"\1 \2:\3:\4\5"),
+        (r"^([0-9]{8})[ T_-]([0-9]{2})([0-9]{2})([0-9]{2})(Z|[+-][0-9]{4})?$", r"\1 \2:\3:\4\5"),
     )
 ]
 _SIX_DIGITS: Final = re.compile(r"^([0-9]{2})([0-9]{2})([0-9]{2})(?= [0-9]|$)")
@@ -101,7 +101,7 @@ _PLACES: Final = {"ET": "America/New_York", "CT": "America/Chicago", "PT": "Amer
 _DOUBTS: Final = {
     r"[0-9]{1,2}:[0-9]{2}[.,][0-9]": "has only minutes and seconds, since a spreadsheet has cut it; use the file as it "
     "was downloaded",
-    r"[0-9]{1,2}:[0-9]{2}(:[0-9.]+)?( ?[AP]M)?": "has no date; add a column date",
+    r"[0-9]{1,2}:[0-9]{2}(:[0-9.]+)?( ?[AP]M)?": "has no date; add a column date, or name it with --column date=NAME",
     r"[^\W\d_]{3,}[ -][0-9]{1,2}|[0-9]{1,2}[ -][^\W\d_]{3,}": "lacks the day or the year; write dates as 2021-05-19",
 }
 _MIDNIGHT: Final = re.compile(r"[ T](0?0:00(:00)?|12:00(:00)? AM)$")

@@ -11,7 +11,16 @@ from typing import Final
 from anyascii import anyascii
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.order_files.rows import Row, plain_name
+from raftbook.formats.order_files.columns import (
+    Named,
+    Words,
+    options,
+    place_named,
+    plain_name,
+    proposal,
+    read_as,
+)
+from raftbook.formats.order_files.rows import Row, below_titles, no_names
 from raftbook.serving.group.gradebooks import why_no_person
 
 ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
@@ -38,7 +47,14 @@ _FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in
 _LATER_FIELDS: Final = {"lastfirst": "name"}
 """Releases up to 0.4 have not read these. PowerSchool has `LastFirst`."""
 _OF_NAMES: Final = ("name", "first", "last")
-_NAMEABLE: Final = (*_OF_NAMES, "email", "id")
+_WORDS: Final = Words(
+    "student pupil learner attendee employee participant player member trader candidate of the s",
+    name="name + full display",
+    first="first given + name",
+    last="last family surname + name",
+    email="email mail contact + address work primary id",
+    id="id + number",
+)
 _FILLERS: Final = re.compile(
     r"\((as|e\.?g|optional|required)\b.*\)|[0-9]+|\b(school|university)\b(?=.*(mail|\bid\b))|"
     r"\b(please|enter|what|is|your|s|student|full|legal|preferred|deine?|ihre?|votre|tu)\b"
@@ -69,11 +85,11 @@ def usual_names(cells: Iterable[str]) -> int:
     return len({*map(usual_field, cells)} - {None})
 
 
-def known_names(cells: Sequence[str], named: Mapping[str, str]) -> int:
+def known_names(cells: Sequence[str], named: Named) -> int:
     """How well the cells fit as the column names. Those that the user has `named` count most."""
     plain = {*map(plain_name, cells)} - {""}
     fields = {*map(_field_asked_for, cells)} - {None}
-    given = plain.intersection(map(plain_name, named.values()))
+    given = plain.intersection(plain_name(column) for _, column in named)
     return len(fields) + (not plain.isdisjoint(_LOGINS)) + 2 * len(_SPELLINGS) * len(given)
 
 
@@ -83,12 +99,12 @@ def usual_header(rows: Sequence[Row]) -> Row | None:
     return best if best is not None and usual_names(best.cells) else None
 
 
-def header(rows: Sequence[Row], named: Mapping[str, str]) -> Row | None:
+def header(rows: Sequence[Row], named: Named) -> Row | None:
     """The row with the column names. That is the usual one, unless it is a title or a person."""
     best, usual = max(rows, key=lambda row: known_names(row.cells, named), default=None), usual_header(rows)
     if best is None or not (fit := known_names(best.cells, named)):
         return None
-    if usual is None or fit > known_names(best.cells, {}):  # The user has named one of its cells.
+    if usual is None or fit > known_names(best.cells, ()):  # The user has named one of its cells.
         return best
     fits_better = fit > known_names(usual.cells, named)
     if best.number > usual.number:
@@ -101,19 +117,50 @@ def _may_be_title(row: Row) -> bool:
     return sum(map(bool, row.cells)) == 1
 
 
-def named_columns(texts: Sequence[str]) -> dict[str, str]:
-    """The name of a column by its field, from texts such as `name=Your name`. An empty name means no column."""
-    named: dict[str, str] = {}
-    for text in texts:
-        field, equals, column = map(str.strip, text.partition("="))
-        field = usual_field(field) or ""
-        if not equals or field not in _NAMEABLE or field in named:
-            raise InvalidCommandError(
-                f"the column {text[:80]!r}: expected a field and a column, such as name=identifier; the fields are "
-                f"{', '.join(_NAMEABLE)}, and each may be given once"
-            )
-        named[field] = column
-    return named
+def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
+    """Whether the number is the name of a column, as pandas writes them, and not a value."""
+    row = next((row for row in rows if number in row.cells), None)
+    below = [one.cell(row.cells.index(number)) for one in rows if one.number > row.number] if row else []
+    if field not in (*_OF_NAMES, "email"):
+        return bool(below) and str(int(number[:9]) + 1) not in below
+    return any(below) and not any(map(ROW_NUMBER.fullmatch, below[:1]))
+
+
+def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Row, Named]:
+    """The column names, and `named` with the columns that only their words show. Raises InvalidCommandError."""
+    first = below_titles(rows)
+    numbers = [one for one in named if one[1].isdecimal()]
+    are_names = any(column == "0" for _, column in numbers) or all(
+        _is_name(rows, field, column) for field, column in numbers
+    )
+    names = header(rows, [one for one in named if are_names or not one[1].isdecimal()])
+    is_chosen = any(column and field in _SPELLINGS for field, column in named)
+    if names is not None and (is_chosen or known_names(names.cells, ())):
+        return names, named
+    first = names or first
+    below = [row for row in rows if row.number > first.number]
+    emails = [at for at in range(len(first.cells)) if any("@" in row.cell(at) for row in below or [first])]
+    is_person = any("@" in cell for cell in first.cells)
+    found = _WORDS.recognise(
+        {at: cell for at, cell in enumerate(first.cells) if not is_person},
+        lambda at, field: field not in dict(named) and (at in emails) == (field == "email"),
+    )
+    if is_chosen:
+        return first if found or any(column and not column.isdecimal() for _, column in named) else no_names(
+            first
+        ), named
+    if found:
+        notes += read_as(first.cells, found)
+        return first, [*named, *((field, first.cells[at]) for at, field in found.items())]
+    person = first if is_person or not below else below[0]
+    texts = [at for at in range(len(first.cells)) if person.cell(at)[:1].isalpha() and at not in emails]
+    fields = dict.fromkeys(texts[:1], "name") | dict.fromkeys(emails[:1], "email")
+    is_table = all(len(row.cells) <= len(first.cells) for row in below) and "".join(first.cells).isprintable()
+    readings = [(no_names(first), first), (first, person)][: 1 if person is first else 2] if fields and is_table else []
+    how = [proposal(row.cells, fields, {at: one.cell(at) for at in fields}) for row, one in readings]
+    raise InvalidCommandError(
+        f"there is no row with the column names, such as name,email; {'; or else, '.join(how) or 'add one'}"
+    )
 
 
 def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:
@@ -143,15 +190,18 @@ def _has_label(row: Row) -> bool:
 class Columns:
     """`places` has the column of each field. Raises InvalidCommandError if the choice is in doubt."""
 
-    def __init__(self, names: Sequence[str], rows: Sequence[Row], named: Mapping[str, str]) -> None:
-        self._names, self._all_rows, self._named = names, rows, named
+    def __init__(self, names: Sequence[str], rows: Sequence[Row], named: Named) -> None:
+        self._names, self._all_rows, self._named = names, rows, dict(named)
         self._rows = [row for row in rows if row.cells != names and not _has_label(row)] or rows
         self._filled: dict[int, dict[int, str]] = {}
         self._counts: dict[int, Counter[str]] = {}
-        self.places = {field: self._named_place(field, column) for field, column in named.items() if column}
-        self._closed = set(named)
+        given = [(field, place_named(names, field, column, self._tells)) for field, column in named if column]
+        self.places = {field: place for field, place in given if field in _SPELLINGS}
+        self.others = {place: field for field, place in given if field not in _SPELLINGS}
+        """The columns that the user has skipped, or named for an asset."""
+        self._closed = set(self._named)
         """The fields that get no column by its name or its values."""
-        if named.get("name") or (named.get("first") and named.get("last")):
+        if "name" in self.places or self.places.keys() >= {"first", "last"}:
             self._closed.update(_OF_NAMES)
         for field in ("account", "first", "last", "name"):
             self._take_usual(field)
@@ -164,11 +214,8 @@ class Columns:
 
     def notes(self) -> list[str]:
         """Names each column that is not read as its name says."""
-        notes = [
-            f"column {self._names[place]!r} is read as {field}"
-            for field, place in self.places.items()
-            if usual_field(self._names[place]) != field and field not in self._named
-        ]
+        own = {at: field for field, at in self.places.items() if field not in self._named}
+        notes = read_as(self._names, {at: field for at, field in own.items() if usual_field(self._names[at]) != field})
         for place, name in enumerate(self._names):
             is_skipped = place not in self.places.values() and any(row.cell(place) for row in self._rows)
             if is_skipped and (field := usual_field(name)):
@@ -213,25 +260,15 @@ class Columns:
         return {line for place in places if place is not None for line in self._values(place)}
 
     def _free(self) -> list[int]:
-        return [place for place in range(len(self._names)) if place not in self.places.values()]
-
-    def _named_place(self, field: str, column: str) -> int:
-        found = [place for place, name in enumerate(self._names) if name and plain_name(name) == plain_name(column)]
-        if not found:
-            listed = ", ".join(map(repr, filter(None, self._names[:30])))
-            raise InvalidCommandError(f"{field}={column[:80]}: there is no such column; the columns are {listed}")
-        found = [place for place in found if self._tells(place)] or found[:1]
-        if len(found) > 1:
-            raise InvalidCommandError(f"{field}={column}: two columns have this name; rename one of them")
-        return found[0]
+        return [at for at in range(len(self._names)) if at not in self.places.values() and at not in self.others]
 
     def _only(self, field: str, places: Sequence[int]) -> int:
         if field in _OF_NAMES:  # Beside names, a column `Student` may have numbers.
             places = [at for at in places if any(map(str.isalpha, "".join(self._values(at).values())))] or places
         if len(places) > 1:
             one, other = (self._names[place] for place in places[:2])
-            how = f", or choose one {HOW_TO_NAME}: {field}={other}" * (field in _NAMEABLE)
-            raise InvalidCommandError(f"the columns {one!r} and {other!r} mean the same; delete one of them{how}")
+            how = " or ".join(options(self._names, {place: field}) for place in places[:2])
+            raise InvalidCommandError(f"the columns {one!r} and {other!r} mean the same; choose one with {how}")
         return places[0]
 
     def _take_usual(self, field: str) -> None:

@@ -31,15 +31,14 @@ from raftbook.formats.json.typed.typed_numbers import (
     split_units,
 )
 from raftbook.formats.json.typed.units import Goods, check_money, fits, is_currency, split_name
+from raftbook.formats.order_files.columns import SKIP, Named, named_columns, options, plain_name
 from raftbook.formats.order_files.rows import (
     ERROR_TEXT,
-    MOST_ROWS_BEFORE_NAMES,
     Row,
     Sheet,
     cell_name,
     error_fault,
     lines_named,
-    plain_name,
     sheet_of_text,
     skipped,
 )
@@ -49,9 +48,9 @@ from raftbook.serving.group.columns import (
     PLACEHOLDER,
     ROW_NUMBER,
     Columns,
+    find_header,
     header,
     known_names,
-    named_columns,
     usual_field,
     usual_header,
     usual_names,
@@ -62,6 +61,7 @@ from raftbook.serving.group.owners import Owners, key_name
 from raftbook.serving.group.pseudonyms import Secret, pseudonym_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
 
+_FIELDS: Final = "name, first, last, email, id, account and the assets"
 REFERENCE_PREFIX: Final = "roster-"
 """The reference of a deposit is this and its asset."""
 
@@ -75,10 +75,6 @@ _NAME_CHARACTERS: Final = 200
 _MOST_FAULTS: Final = 20
 _MOST_TITLES: Final = 2
 """This many rows above the column names may be titles, even if they look like people."""
-_NO_NAMES: Final = (
-    "there is no row with the column names; a roster begins with a line such as name,email or first name,last name; "
-    f"if its columns have other names, give them {HOW_TO_NAME}, such as name=Pupil"
-)
 
 
 class RosterDeposit(Struct, kw_only=True, forbid_unknown_fields=True):
@@ -153,7 +149,7 @@ def read_roster(
     Raises InvalidCommandError with the faults of all rows.
     """
     notes: list[str] = []
-    named = named_columns(columns)
+    named = named_columns(columns, lambda name: usual_field(name) or _asset_named(name, assets), _FIELDS)
     data = Unpacker().feed(data, is_last=True)
     if may_be_workbook(data):
         from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
@@ -221,29 +217,21 @@ def _refuse(faults: list[str]) -> None:
         raise InvalidCommandError("\n".join([*faults[:_MOST_FAULTS], *more]))
 
 
-def _fit(cells: Sequence[str], named: Mapping[str, str]) -> int:
+def _fit(cells: Sequence[str], named: Named) -> int:
     """A usual name counts twice, so that a title does not choose the delimiter."""
     return known_names(cells, named) + usual_names(cells)
 
 
-def _no_names(named: Mapping[str, str]) -> str:
-    given = " or ".join(repr(column[:80]) for column in named.values() if column)
-    return f"there is no column {given}; write it as in the row with the column names" if given else _NO_NAMES
-
-
-def _top(sheet: Sheet) -> list[Row]:
-    return list(islice(sheet.rows(), MOST_ROWS_BEFORE_NAMES))
-
-
-def _sheet_with_people(visible: Mapping[str, Sheet], named: Mapping[str, str]) -> str:
-    tops = {name: _top(sheet) for name, sheet in visible.items()}
-    usual = [name for name, rows in tops.items() if not named and usual_header(rows)]
+def _sheet_with_people(visible: Mapping[str, Sheet], named: Named) -> str:
+    tops = {name: sheet.top() for name, sheet in visible.items()}
+    is_chosen = any(usual_field(field) for field, _ in named)
+    usual = [name for name, rows in tops.items() if not is_chosen and usual_header(rows)]
     names = usual or [name for name, rows in tops.items() if header(rows, named)]
     if len(names) > 1:
         raise InvalidCommandError(f"the sheets {', '.join(names)} all have people; choose one, or hide the others")
-    if not names:
-        raise InvalidCommandError(_no_names(named))
-    return names[0]
+    if not names and len(tops) != 1:
+        raise InvalidCommandError("no visible sheet has column names such as name,email; add them, or choose a sheet")
+    return (names or list(tops))[0]
 
 
 def _asset_named(name: str, assets: Mapping[str, int]) -> str | None:
@@ -359,15 +347,15 @@ class _Table:
         assets: Mapping[str, int],
         for_all: Mapping[str, int],
         notes: list[str],
-        named: Mapping[str, str],
+        named: Named,
     ) -> None:
-        names = header(_top(sheet), named)
-        if names is None:
-            raise InvalidCommandError(_no_names(named))
+        names, named = find_header(sheet.top(), named, notes)
         self._assets, self._for_all, self._notes, self._names = assets, for_all, notes, names.cells
         self._delimiter = sheet.delimiter
         rows = list(sheet.rows())
-        notes += skipped([row.number for row in rows if row.number < names.number], "before the column names")
+        notes += skipped(
+            [row.number for row in rows if row.number <= names.number and row != names], "before the column names"
+        )
         self._rows = [row for row in rows if row.number > names.number]
         if len(self._rows) > MOST_KEYS:
             raise InvalidCommandError(f"the roster has {len(self._rows):,} rows; an exchange has {MOST_KEYS:,} keys")
@@ -377,14 +365,16 @@ class _Table:
         self._logins = self._columns.logins()
         self._amounts: dict[str, int] = {}
         """The places of the columns, by asset."""
-        usual = usual_header(_top(sheet)) or names
+        usual = usual_header(sheet.top()) or names
         self._usual_line = usual.number
         self._usual = usual_places(usual.cells, [row for row in rows if row.number > usual.number])
         self._check_above(names, [row for row in rows if row.number < names.number])
         grades = self._skip_others()
         for place, name in enumerate(self._names):
-            if usual_field(name) is None and place not in grades and place not in self._fields.values():
-                self._add_amounts(place, name)
+            asset = self._columns.others.get(place)
+            is_free = usual_field(name) is None and place not in grades and place not in self._fields.values()
+            if asset != SKIP and (asset or (is_free and self._asset_of(name) not in dict(named))):
+                self._add_amounts(place, name, asset or self._asset_of(name))
         self._marks = {asset: self._mark_of(place) for asset, place in self._amounts.items()}
 
     def _check_above(self, names: Row, above: Sequence[Row]) -> None:
@@ -405,13 +395,6 @@ class _Table:
             if len(lines) > _MOST_TITLES:
                 raise InvalidCommandError(f"{lines_named(lines)}: {doubt}; if not, delete these rows")
             self._notes.append(f"{lines_named(lines)}: warning: {doubt}, and import again")
-
-    def _add(self, places: dict[str, int], meaning: str, place: int) -> None:
-        if places.setdefault(meaning, place) != place:
-            raise InvalidCommandError(
-                f"the columns {self._names[places[meaning]]!r} and {self._names[place]!r} mean the same; delete one of "
-                "them"
-            )
 
     def _skip_others(self) -> set[int]:
         """Leaves out the rows that are not people. Returns the places of the columns with grades."""
@@ -474,22 +457,24 @@ class _Table:
         named = (_asset_in(text, self._assets) for text in (name, _without_money(name), _without_money(bare)))
         return next(filter(None, named), None if _without_money(bare) else _asset_in(unit, self._assets))
 
-    def _add_amounts(self, place: int, name: str) -> None:
-        if (asset := self._asset_of(name)) is not None:
+    def _add_amounts(self, place: int, name: str, asset: str | None) -> None:
+        if asset is not None:
             units = [unit for unit in [split_name(name)[1]] if _without_money(unit) or is_currency(unit)]
             try:
                 _check_units(units, asset)
             except InvalidCommandError as error:
                 raise InvalidCommandError(f"column {name!r}: {error}") from error
-            self._add(self._amounts, asset, place)
+            if (other := self._amounts.setdefault(asset, place)) != place:
+                how = " or ".join(options(self._names, {at: asset}) for at in (other, place))
+                raise InvalidCommandError(f"the columns {self._names[other]!r} and {name!r} mean the same; add {how}")
         elif cells := [cell for row in self._rows if (cell := row.cell(place))]:
             is_money = not _MONEY.isdisjoint(_words(name.casefold()))
             if (is_money or re.fullmatch("[A-Z]{3,5}", name) or name in set(CURRENCY_SIGNS)) and any(
                 map(is_number, cells)
             ):
+                how = " or ".join(options(self._names, {place: to}) for to in (*islice(self._assets, 3), SKIP))
                 raise InvalidCommandError(
-                    f"column {name!r} may hold amounts, but names no asset; give it the name of its asset, or delete "
-                    f"it; {_listed(self._assets)}"
+                    f"column {name!r} may hold amounts, but names no asset; add {how}; {_listed(self._assets)}"
                 )
             self._notes.append(f"column {name or cell_name(place, 1)[:-1]!r} skipped: it is no name and no asset")
 
@@ -541,7 +526,7 @@ class _Table:
                 by_name[who.name.casefold()].append(person)
             for what in filter(None, (person.detail, f"the account {person.account}")):
                 if (first := lines.setdefault(what.casefold(), row.number)) != row.number:
-                    how = f", or read no addresses {HOW_TO_NAME}: email=" * (what == who.email)
+                    how = ", or read no addresses with `--column email=`" * (what == who.email)
                     faults.append(f"line {row.number}: line {first} has {what} too; each person needs their own{how}")
                     break
         faults += self._check_namesakes(list(by_name.values()))
@@ -635,9 +620,8 @@ class _Table:
         if re.search("[?\ufffd]", name):
             raise InvalidCommandError(f"letters of {name!r} were lost; save the roster as CSV UTF-8 or as a workbook")
         if not plain_name(name):
-            texts = (column for column, cell in zip(self._names, row.cells, strict=False) if _may_be_name(cell))
-            column = next((one for one in texts if one and not usual_field(one)), None)
-            how = f"; if another column has the names, give it {HOW_TO_NAME}, such as name={column}" if column else ""
+            texts = [at for at, one in enumerate(self._names) if _may_be_name(row.cell(at)) and not usual_field(one)]
+            how = f"; if another column has the names, give {options(self._names, {texts[0]: 'name'})}" if texts else ""
             raise InvalidCommandError(f"the row has no name; add it, or delete the row{how}")
         if account and IDENTIFIER_PATTERN.fullmatch(account) is None:
             raise InvalidCommandError(

@@ -287,7 +287,7 @@ def test_the_user_names_the_columns():
 
 def test_nobody_is_skipped_or_guessed():
     for text, columns, words in (
-        ("name,Pupil\n,Ann\nBen,Ben", (), "line 2: the row has no name; .* such as name=Pupil"),
+        ("name,Pupil\n,Ann\nBen,Ben", (), "line 2: the row has no name; .* `--column name=Pupil`"),
         ("name,Number\n,4711\nBen,4712", (), "line 2: the row has no name"),
         (CLASSROOM, ("name=name",), "line 2: the row has no name.*\nline 4: "),
         ("Ann,student\nBen,student\nCy,student\nDi,student", (), "has no name"),
@@ -295,11 +295,11 @@ def test_nobody_is_skipped_or_guessed():
         ("C,c@x.edu\nA,a@x.edu\nD,d@x.edu\nname,email\nBen,b@x.edu", (), "people seem to stand above"),
         ("Name,School name\nAnn,Eton\n,Eton\nCy,Rugby", (), "line 3: the row has no name"),
         ("Name,Name (parent)\nAnn,Al\n,Bo\nCy,Di", (), "line 3: the row has no name"),
-        ("Your name,Your email\nAnn,a@x.edu\nAnn R,a@x.edu", (), "has a@x.edu too; .*--column.* email=$"),
-        ("Name 1,Name 2\nAnn,Ben", (), "mean the same; .* name=Name 2"),
+        ("Your name,Your email\nAnn,a@x.edu\nAnn R,a@x.edu", (), "has a@x.edu too; .*--column.* email=`$"),
+        ("Name 1,Name 2\nAnn,Ben", (), "mean the same; .*name=Name 2"),
         ("name,email\nAnn,a@x.edu\nAnn,a@x.edu\nAnn,a@x.edu", (), "line 2 has a@x.edu too"),
         ("name\nAnn", ("name=Pupil",), "no such column; the columns are 'name'"),
-        ("Pupil\nAnn", ("name=pupl",), "there is no column 'pupl'"),
+        ("Pupil\nAnn", ("name=pupl",), "no such column; the columns are 'Pupil'"),
         ("name\nAnn", ("Pupil",), "expected a field and a column"),
     ):
         with pytest.raises(InvalidCommandError, match=words):

@@ -93,6 +93,11 @@ def column_named(name: str) -> tuple[str | None, str]:
     return (field, unit) if field in NUMBERS else (None, "")
 
 
+def is_word_of(field: str, text: str) -> bool:
+    """Whether the text is a value of this field, other than a number of FIX."""
+    return _plain(text) in _VALUES[field] and not _plain(text).isdecimal()
+
+
 def is_money_as_quantity(field: str, text: str) -> bool:
     """`$100` is an amount to spend. It must not become 100 shares."""
     return field.endswith("quantity") and any(sign in text for sign in CURRENCY_SIGNS)

@@ -1,0 +1,120 @@
+"""Recognises the columns of orders, prices and rosters, and reads and writes the option `--column`.
+
+The user's choice counts first, then the usual names of each kind of file, and then the words in a name. Words count
+only where the usual names are not enough, so a new word never changes how a readable file is read.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.typed.units import split_name
+
+SKIP: Final = "skip"
+Named = Sequence[tuple[str, str]]
+"""Fields, each with the name or the number of its column. An empty name means no column."""
+_LONGEST_NAME: Final = 60
+_WITH_UNITS: Final = ("quantity", "price", "stop_price", "time", "open", "high", "low", "close")
+
+
+def plain_name(name: str) -> str:
+    return "".join(filter(str.isalnum, name.casefold()))
+
+
+class Words:
+    """Each field has words of which a name needs one, and after a plus those that may stand beside them.
+
+    Any other word may change the meaning: `Order Price` is a price, but `Average Price` is unknown.
+    """
+
+    def __init__(self, everywhere: str, **fields: str) -> None:
+        self._patterns = {}
+        for field, words in fields.items():
+            needed, _, beside = words.partition("+")
+            any_word = "|".join(f"{needed} {beside} {everywhere}".split())
+            self._patterns[field] = f"({any_word}){{0,4}}({'|'.join(needed.split())})({any_word}){{0,4}}"
+
+    def field_of(self, name: str) -> str | None:
+        if len(name) > _LONGEST_NAME or "%" in name:
+            return None
+        whole, bare = plain_name(name), plain_name(split_name(name)[0])
+        for field, pattern in self._patterns.items():
+            # Only numbers have units. `Side (counterparty)` has a remark.
+            if re.fullmatch(pattern, whole) or (field in _WITH_UNITS and re.fullmatch(pattern, bare)):
+                return field
+        return None
+
+    def recognise(self, names: Mapping[int, str], holds: Callable[[int, str], bool]) -> dict[int, str]:
+        """The fields by place. A column must hold values of its field, and be the only such column."""
+        found = {at: field for at, name in names.items() if (field := self.field_of(name)) and holds(at, field)}
+        fields = list(found.values())
+        return {at: field for at, field in found.items() if fields.count(field) == 1}
+
+
+def named_columns(texts: Sequence[str], field_of: Callable[[str], str | None], fields: str) -> Named:
+    """Reads texts such as `name=Your name`. One text may also be all that `options` wrote, pasted into a page."""
+    named: list[tuple[str, str]] = []
+    for text in (part for one in texts for part in re.findall(r'--column "?((?<=")[^"]+|\S+)', one) or [one]):
+        name, equals, column = map(str.strip, text.partition("="))
+        field = SKIP if name == SKIP else field_of(name)
+        if not (equals and field) or (field != SKIP and field in dict(named)):
+            raise InvalidCommandError(
+                f"the column {text[:80]!r}: expected a field and a column, as FIELD=NAME or FIELD=NUMBER; the fields "
+                f"are {fields}, and each may be given once; {SKIP}=NAME leaves a column out"
+            )
+        named.append((field, column))
+    return named
+
+
+def given_names(cells: Iterable[str], named: Named) -> int:
+    """How many of the cells the user has named. A number may be a value, so it does not count."""
+    given = {plain_name(column) for _, column in named if not column.isdecimal()} - {""}
+    return len(given.intersection(map(plain_name, cells))) if given else 0
+
+
+def place_named(names: Sequence[str], field: str, column: str, counts: Callable[[int], bool] = lambda _: True) -> int:
+    """The column with this name, or else with this number. `counts` chooses among those with one name."""
+    found = [at for at, name in enumerate(names) if name and plain_name(name) == plain_name(column)]
+    found = list(filter(counts, found)) or found[:1] or [at for at in range(len(names)) if column == str(at + 1)]
+    if not found:
+        raise InvalidCommandError(f"{field}={column[:80]}: there is no such column; {listed(names)}")
+    if len(found) > 1:
+        choices = " or ".join(options(names, {at: field}) for at in found[:2])
+        raise InvalidCommandError(f"{field}={column}: two columns have this name; in its place, give {choices}")
+    return found[0]
+
+
+def places_named(names: Sequence[str], named: Named) -> dict[int, str]:
+    places: dict[int, str] = {}
+    for field, column in named:
+        if column and (other := places.setdefault(place_named(names, field, column), field)) != field:
+            raise InvalidCommandError(f"the column {column!r} is given as {other} and as {field}; leave one out")
+    return places
+
+
+def listed(names: Sequence[str]) -> str:
+    shown = ", ".join(repr(name[:_LONGEST_NAME]) for name in names[:30] if name)
+    return f"the columns are {shown or f'1 to {len(names)}'}"
+
+
+def options(names: Sequence[str], fields: Mapping[int, str]) -> str:
+    """The options that give these fields to these places, in a form that every shell takes."""
+    plain, texts = list(map(plain_name, names)), []
+    for at, field in sorted(fields.items()):
+        name = names[at] if re.fullmatch(r"[\w .()/#?:-]+", names[at]) else plain[at]
+        text = f"{field}={name if plain[at] and plain.count(plain[at]) == 1 else at + 1}"
+        texts.append(f"--column {text}" if re.fullmatch(r"[\w=./-]+", text) else f'--column "{text}"')
+    return f"`{' '.join(texts)}`"
+
+
+def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[int, str]) -> str:
+    """The options, and what they make of a value in each column. Only the user can tell if that is right."""
+    means = (f"{values[at][:40]!r} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
+    return f"if {' and '.join(means)}, add {options(names, fields)}"
+
+
+def read_as(names: Sequence[str], fields: Mapping[int, str]) -> list[str]:
+    return [f"column {names[at]!r} is read as {field}" for at, field in fields.items()]

@@ -1,0 +1,92 @@
+"""The words and the values that show the fields of orders in a table."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.order_files.columns import SKIP, Named, Words, given_names, plain_name, proposal
+
+WORDS: Final = Words(
+    "order ord",
+    side="side direction buy buying sell selling bid ask transaction + is or type flag indicator",
+    quantity="quantity qty size shares units + number num no of share",
+    price="price px prc + limit lmt unit",
+    stop_price="stop trigger + price px",
+    symbol="symbol sym ticker instrument stock security product pair + trading currency name code id",
+    account="account acct user trader participant + trading name code id number no",
+    client_order_id="clientorder clord + id ref number no",
+    order_type="type kind + price",
+    time_in_force="tif timeinforce validity duration",
+)
+AT_MARKET: Final = ("mkt", "market")
+"""In place of a price."""
+_OF_WORDS: Final = ("side", "order_type", "op", "time_in_force")
+_TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_FEWEST_NAMES: Final = 2
+
+
+def usual_names(cells: Sequence[str]) -> int:
+    """0 if they are too few for a row of column names."""
+    count = sum(column_named(cell)[0] is not None for cell in cells)
+    return count if count >= _FEWEST_NAMES else 0
+
+
+def fit(cells: Sequence[str], named: Named = ()) -> tuple[int, ...]:
+    """How well the cells fit as the column names. Empty if they do not."""
+    given, usual = given_names(cells, named), usual_names(cells)
+    if given or usual:
+        return given, usual
+    fields = {*map(WORDS.field_of, cells)} - {None}
+    return (0, 0, len(fields)) if len(fields) >= _FEWEST_NAMES and not any(map(is_number, cells)) else ()
+
+
+def side_in(name: str, cell: str) -> str:
+    """A word for the side, or nothing. True and 1 say it only under a name such as `is_buy`."""
+    asks = re.fullmatch("(is)?((?P<buy>buy|bid)|sell|ask)(ing|order|side|flag)?", plain_name(name))
+    if asks and cell.casefold() in _TRUTHS:
+        return "buy" if _TRUTHS[cell.casefold()] == bool(asks["buy"]) else "sell"
+    return cell if is_word_of("side", cell) else ""
+
+
+def holds(field: str, name: str, cells: Collection[str]) -> bool:
+    if field == "side":
+        return all(side_in(name, cell) for cell in cells)
+    if field in NUMBERS:
+        return any(is_number(cell) or cell.casefold() in AT_MARKET for cell in cells)
+    return field not in _OF_WORDS or any(is_word_of(field, cell) for cell in cells)
+
+
+def advice(names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str]) -> str:
+    """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
+    fields: dict[int, str] = {}
+    shapes = {"symbol": r"(?=.*[A-Z]{2})[A-Z0-9./_-]+", "client_order_id": r"[A-Za-z]+[_-]?[0-9]+"}
+
+    def rank(field: str, at: int) -> tuple[bool, bool, bool, int]:
+        is_text, has_decimals = (any(re.search(one, cell) for cell in unknown[at]) for one in (r"^\D+$", "[.,]"))
+        return WORDS.field_of(names[at]) == field, is_text, has_decimals == (field == "price"), at
+
+    for field in (*_OF_WORDS, "price", "quantity", *shapes):
+        fitting = [
+            at
+            for at, cells in unknown.items()
+            if at not in fields and holds(field, names[at], cells)
+            if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
+            if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
+        ]
+        if fitting and field not in taken and not (field == "quantity" and "spend" in taken):
+            fields[max(rank(field, at) for at in fitting)[-1]] = field
+    for at, cells in unknown.items():  # Of two columns for one field, the first.
+        meant = column_named(names[at])[0] or WORDS.field_of(names[at])
+        if meant and meant not in (*taken, *fields.values()) and holds(meant, names[at], cells):
+            fields.setdefault(at, meant)
+    for needed in (("side", "op"), ("quantity", "spend", "op")):
+        if {*taken, *fields.values()}.isdisjoint(needed):
+            return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
+    choices = [{at: fields.get(at, SKIP) for at in sorted(unknown)}]
+    if (swapped := {"price": "quantity", "quantity": "price"}).keys() <= {*fields.values()}:
+        choices.append({at: swapped.get(field, field) for at, field in choices[0].items()})
+    return "; ".join(proposal(names, one, {at: unknown[at][0] for at in one}) for one in choices)

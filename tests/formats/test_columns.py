@@ -1,0 +1,175 @@
+"""Columns by their words, their values and --column. The layouts are real, and the values are made up."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.errors import InvalidCommandError, RaftbookError
+from raftbook.formats.order_files import OrderFileReader
+from raftbook.formats.price_files import read_recording
+from raftbook.serving.group.roster import read_roster
+from tests.formats.order_files.made_workbooks import workbook
+
+SELL = {"op": "new", "side": "sell", "quantity": "300", "price": "60"}
+
+
+def orders(data, columns=()):
+    reader = OrderFileReader(is_live=True, columns=columns)
+    lines = reader.feed(data.encode() if isinstance(data, str) else data) + reader.finish()
+    return [json.loads(line.text) if line.text else line.fault for line in lines]
+
+
+def people(text, columns=()):
+    found = read_roster(text.encode(), {"USD": 0}, [], None, columns).people
+    return [(one.name, one.detail, *(deposit.amount for deposit in one.deposits)) for one in found]
+
+
+@pytest.fixture
+def prices(tmp_path):
+    def read(text, columns=()):
+        (tmp_path / "a.csv").write_text(text)
+        return [price for _, price in read_recording(tmp_path / "a.csv", tmp_path / "spool", columns).points()]
+
+    return read
+
+
+def pasted(read, data):
+    """What each line of options in the refusal gives."""
+    with pytest.raises(RaftbookError) as refusal:
+        read(data)
+    return [read(data, shlex.split(line)[1::2]) for line in re.findall("`(--column .*?)`", str(refusal.value))]
+
+
+@pytest.mark.parametrize(
+    ("text", "more"),
+    [
+        ("#OrderID,Symbol,Price,Side,OrderQuantity\nOrder1,A,60,Sell,300", {"symbol": "A"}),
+        ("tradingsymbol,transaction_type,quantity,price\nA,SELL,300,60", {"symbol": "A"}),
+        (",quantity,price,user,buying,time\n0,300,60,7,False,0", {"account": "7"}),
+        ("Monday\nOrder Side;Order Quantity;Unit Price (EUR)\nS;300;60", {"price": "60 EUR"}),
+        ("is_sell,qty,price\n1,300,60", {}),
+        ("Type,qty,price\nask,300,60", {}),
+        ("side  qty price \nsell  300 60", {}),
+        ("Order Side,Order Price,Order Quantity,User,Stock\nside,qty,price,Order Price,User\nsell,300,60,,", {}),
+    ],
+)
+def test_orders_are_recognised(text, more):
+    assert orders(text) == [SELL | more]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        "side,Lots,price\nsell,300,60",
+        "side,Order Quantity %,price\nsell,300,60",
+        "side,qty,Market Price\nsell,300,60",
+        "Side (counterparty),qty,price,time\nsell,300,60,0",
+        "side,qty,price,Ann's $desk!,x,x,\nsell,300,60,a,b,c,d",
+        "Action,Side,qty,price\nNEW,sell,300,60",
+        "order_id,price,quantity,is_buy,timestamp\n1,60,300,0,0",
+        pytest.param(workbook({"A": [["Way", "How many", "price"], ["sell", 300, 60]]}), id="workbook"),
+    ],
+)
+def test_orders_in_doubt_are_refused_with_options_that_work(data):
+    assert pasted(orders, data) == [[SELL]]
+
+
+@pytest.mark.parametrize("text", ["SELL 300 60", "1,S,300,60", "Monday\nsell;300;60", "a|b|c\nsell|300|60"])
+def test_the_user_tells_the_price_from_the_quantity(text):
+    assert pasted(orders, text) == [[SELL], [SELL | {"quantity": "60", "price": "300"}]]
+
+
+def test_a_row_in_doubt_is_no_order():
+    assert "does not say the side" in orders("direction,qty,price\n-1,300,60")[0]
+    assert "does not say the side" in orders("way,qty,price\n1,300,60", ["side=way"])[0]
+    assert "lacks a cell" in orders("symbol side qty price\nA sell 60")[0]
+
+
+def test_a_price_may_say_market_unless_the_type_differs():
+    market, limit = orders("side,qty,price,type\nbuy,1,MKT,\nbuy,1,MKT,limit")
+    assert (market["order_type"], market.get("price"), limit["price"]) == ("market", None, "MKT")
+
+
+@pytest.mark.parametrize(
+    ("text", "columns", "words"),
+    [
+        ("Order Side,qty,price\n1,3,6", [], "no column holds the side"),
+        ("side,qty,Order Price,Unit Price\nbuy,3,6,7", [], "unknown columns 'Order Price', 'Unit Price'"),
+        ("side,Order Quantity ($),price\nbuy,3,6", [], "holds money"),
+        ("side,qty\nbuy,3", ["price=3"], "no such column"),
+        ("side,qty\nbuy,3", ["price=2", "qty=2"], "given as price and as quantity"),
+        ("side,qty\nbuy,3", ["cost=2"], "expected a field"),
+        ('{"op":"tick"}', ["price=2"], "leave out --column"),
+    ],
+)
+def test_a_refusal_names_its_cause(text, columns, words):
+    with pytest.raises(InvalidCommandError, match=words):
+        orders(text, columns)
+
+
+def test_an_endless_pipe_without_names_is_refused():
+    with pytest.raises(InvalidCommandError, match="no row with the column names"):
+        OrderFileReader(is_live=True).feed(b"SELL 300 60\n" * 50)
+
+
+def test_match_takes_the_options_that_it_prints():
+    command = ["match", "--instrument", "BTC,price_decimals=0,quantity_decimals=0", "--book", "-o", "json"]
+    text = "k1 SELL BTC 300 60\nk2 BUY BTC 200 61\n"
+    refusal = CliRunner().invoke(app, command, text)
+    assert refusal.exit_code == 2
+    result = CliRunner().invoke(app, command + shlex.split(refusal.stderr.split("`")[1]), text)
+    assert json.loads(result.stdout.splitlines()[-1])["asks"] == [["60", "100"]]
+
+
+@pytest.mark.parametrize(
+    ("names", "row"),
+    [
+        ("", "2024010# 180000;5;7;4;6;0"),
+        ("Currency,Date,Closing Price (USD),24h Open (USD),24h High (USD),24h Low (USD)", "BTC,2024-01-0#,6,5,7,4"),
+        ("date,1. open,2. high,3. low,4. close,5. volume", "2024-01-0#,5,7,4,6,9"),
+        ("ticker,volume,open,close,high,low,window_start", "A,9,5,6,7,4,17000#0000000000000"),
+        ("Day,Opening,Highest,Lowest,Closing", "4529#,5,7,4,6"),
+        ("Tag,Wann,Open,High,Lowest,Close", "2024-01-02,09:0#,5,7,4,6"),
+    ],
+)
+def test_candles_are_recognised(prices, names, row):
+    assert prices("\n".join([names, row.replace("#", "1"), row.replace("#", "2")]))[:4] == [5, 4, 7, 6]
+
+
+@pytest.mark.parametrize(
+    ("names", "row"),
+    [
+        ("observation_date,DEXUSEU", "2024-01-0#,5"),
+        ("", "2024010# 180000123,5.0,5.1,0"),
+        ("From,To,Price", "2024-01-0#,2024-02-01,5"),
+        ("time,price,symbol,symbol", "2024-01-0#,5,A,A"),
+        ("time,price,price", "2024-01-0#,5,6"),
+        ("date,open,high,close", "2024-01-0#,6,7,5"),
+        ("DateTime,BidOpen,BidHigh,BidLow,BidClose,AskOpen,AskHigh,AskLow,AskClose", "2024-01-0#,5,5,5,5,6,6,6,6"),
+    ],
+)
+def test_prices_in_doubt_are_refused_with_options_that_work(prices, names, row):
+    (path,) = pasted(prices, "\n".join([names, row.replace("#", "1"), row.replace("#", "2")]))
+    assert set(path) == {5}
+
+
+def test_words_do_not_change_what_the_usual_names_give(prices):
+    assert prices("time,price,Opening,Highest,Lowest\n2024-01-01,5,6,7,4\n") == [5]
+    assert people("Pupil Name,email\nAnn,a@x.edu") == [("a@x.edu", "a@x.edu")]
+
+
+def test_rosters():
+    ann = ("Ann", "a@x.edu")
+    assert people("Name of the pupil;Work e-mail;Teacher name\nAnn;a@x.edu;Roe") == [ann]
+    assert pasted(people, "Ann;a@x.edu\nBen;b@x.edu") == [[ann, ("Ben", "b@x.edu")]]
+    assert pasted(people, "Ann\nBen") == [[("Ann", ""), ("Ben", "")], [("Ben", "")]]
+    assert pasted(people, "name,Starting cash\nAnn,5") == [[("Ann", "", "5")], [("Ann", "")]]
+    assert pasted(people, "name,USD,Cash (USD)\nAnn,5,6") == [[("Ann", "", "5")], [("Ann", "", "6")]]
+    assert pasted(people, "Ann,1\nBen,2")[0] == people("Class 7\n0,1\nAnn,x\nBen,y", ["name=0"])
+    assert people("Who is it,Post\nAnn,a@x.edu", ['--column "name=Who is it" --column email=Post']) == [ann]
