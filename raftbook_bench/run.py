@@ -17,6 +17,7 @@ from raftbook_bench.history import measure_history, questions
 from raftbook_bench.instances import instance_steps, measure_instances
 from raftbook_bench.kit.measurement import Bench, Measurement, medians
 from raftbook_bench.large_books import PAUSE_STEPS, SHAPES, book_sizes, measure_doubling, measure_pauses
+from raftbook_bench.participants import measure_participants
 from raftbook_bench.recovery import STEPS, measure_recovery
 from raftbook_bench.shards import WAYS, measure_shards
 
@@ -36,6 +37,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "binance": bench.turns * len(LOADS) * len(APIS),
         "fix": bench.turns * len(fix.LOADS),
         "client": 1,
+        "participants": 1 + 2 * bench.turns,
         "age": len(ages(bench)),
         "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }
@@ -70,6 +72,7 @@ async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Se
         "binance": measure_binance,
         "fix": fix.measure_fix,
         "client": measure_client,
+        "participants": measure_participants,
         "age": measure_age,
         "history": measure_history,
     }

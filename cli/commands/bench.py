@@ -26,6 +26,7 @@ SUBJECTS: Final = [
     "binance",
     "fix",
     "client",
+    "participants",
     "age",
     "history",
     "all",

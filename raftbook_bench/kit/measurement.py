@@ -58,6 +58,7 @@ class Bench(NamedTuple):
     days: int = 365
     turns: int = 5
     shortest_turn_s: float = 5.0
+    participants: int = 100
 
     @property
     def turn_s(self) -> float:
@@ -84,6 +85,7 @@ QUICK: Final = {
     "orders_per_s": 300,
     "trades": 20_000,
     "days": 2,
+    "participants": 10,
     "turns": 2,
     "shortest_turn_s": 1.0,
 }

@@ -44,6 +44,7 @@ from raftbook_bench import (
     history,
     instances,
     neighbours,
+    participants,
     recovery,
     shards,
 )
@@ -262,6 +263,13 @@ async def test_a_turn_lasts_until_the_children_of_the_nodes_have_done_their_work
     finally:
         node.kill()
         await node.wait()
+
+
+async def test_participants_trade_and_all_their_books_show_each_order(bench):
+    *rates, shown = await participants.measure_participants(bench._replace(participants=6, seconds=0.2, turns=1))
+    assert [(one.figures["participants"], one.figures["orders_per_s"] > 0) for one in rates] == [(2, True)] * 2
+    assert len(shown.times_s) == 20
+    assert min(shown.times_s) > 0
 
 
 async def test_the_client(bench):

@@ -1,0 +1,148 @@
+"""What participants get who use the Python client: their rate, and how soon all their books show an order."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count, cycle
+from random import Random
+from typing import Final
+
+from raftbook.client import RaftbookClient
+from raftbook.client.feed import Feed
+from raftbook.client.local_book import LiveBook
+from raftbook.client.session import Session
+from raftbook.trials.processes.local_cluster import LocalCluster
+from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, over_turns, percentiles
+from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, spot_market, until_at_rest
+
+STEPS: Final = ("sessions", "sessions with books", "until all books show an order")
+_OUTSTANDING: Final = 25
+_ORDERS_PER_S: Final = 100
+_WHERE: Final = "All share one process. The three nodes have fsync and money, but neither TLS nor keys"
+_ids: Final = count()
+
+
+async def measure_participants(bench: Bench) -> list[Measurement]:
+    accounts = [f"p{number}" for number in range(bench.participants)]
+    async with spot_market(bench.folder / "participants", SYMBOL, accounts) as cluster:
+        bench.announce(STEPS[2])
+        shown = await _until_shown(cluster, accounts, bench.seconds)
+        turns: dict[str, list[dict[str, float]]] = {name: [] for name in STEPS[:2]}
+        for name in STEPS[:2] * bench.turns:
+            bench.announce(name)
+            turns[name].append(await _rate(cluster, accounts[::5], bench.turn_s, has_books=name == STEPS[1]))
+    how = f"Each session has {_OUTSTANDING} commands outstanding. {_WHERE}. {bench.about_turns}"
+    return [*(over_turns(name, how, figures) for name, figures in turns.items()), shown]
+
+
+@asynccontextmanager
+async def _connected(
+    cluster: LocalCluster, accounts: Sequence[str], *, has_books: bool
+) -> AsyncIterator[tuple[dict[str, Session], list[LiveBook]]]:
+    """A client for each account. One that keeps a book also follows its own orders."""
+
+    async def read(feed: Feed) -> None:
+        async for _ in feed:
+            pass
+
+    await nodes_of(cluster)
+    sessions, books = {}, []
+    async with AsyncExitStack() as stack:
+        for account in accounts:
+            client = await stack.enter_async_context(RaftbookClient(*cluster.urls.values()))
+            await client.book(SYMBOL, consistency="linearizable")
+            sessions[account] = await stack.enter_async_context(client.session())
+            if has_books:
+                books.append(await stack.enter_async_context(client.local_book(SYMBOL)))
+                feed = await stack.enter_async_context(client.own_orders(account))
+                stack.callback(asyncio.create_task(read(feed)).cancel)
+        yield sessions, books
+
+
+def _order(account: str, side: str, cents: int) -> dict[str, object]:
+    terms = {"symbol": SYMBOL, "side": side, "price": f"{cents / 100:.2f}", "quantity": "5"}
+    return {"op": "new", "account": account, "client_order_id": f"o{next(_ids)}", **terms}
+
+
+def _flow(account: str) -> Iterator[dict[str, object]]:
+    """Orders near 100, of which some trade. Nearly half of the commands are cancels."""
+    chance = Random(account)  # noqa: S311
+    live: list[object] = []
+    while True:
+        if live and chance.random() < 0.45:
+            yield {"op": "cancel", "account": account, "client_order_id": live.pop(chance.randrange(len(live)))}
+        else:
+            side, sign = chance.choice((("buy", -1), ("sell", 1)))
+            order = _order(account, side, 10_000 + sign * chance.randrange(-2, 30))
+            live.append(order["client_order_id"])
+            yield order
+
+
+async def _rate(cluster: LocalCluster, accounts: Sequence[str], seconds: float, *, has_books: bool) -> dict[str, float]:
+    async def trade(session: Session, commands: Iterator[dict[str, object]]) -> int:
+        sent = 0
+        while time.perf_counter() < began_at + seconds:
+            report = await session.send(command := next(commands))
+            if command["op"] == "new" and report["status"] != "accepted":
+                raise BenchmarkFailedError(f"an order was not accepted: {report}")
+            sent += 1
+        return sent
+
+    nodes = await nodes_of(cluster)
+    async with _connected(cluster, accounts, has_books=has_books) as (sessions, books):
+        traders = [(session, _flow(account)) for account, session in sessions.items()]
+        began_at, cpu_began_at = time.perf_counter(), time.process_time()
+        orders = sum(await asyncio.gather(*(trade(*trader) for trader in traders * _OUTSTANDING)))
+        last = await sessions[accounts[0]].submit(_order(accounts[0], "buy", 100))
+        await _until_all_have(books, last["log_index"])
+        cpu_s = time.process_time() - cpu_began_at
+        took_s = await until_at_rest(nodes) - began_at
+    return {
+        "participants": len(accounts),
+        "orders_per_s": round(orders / took_s),
+        "client_cpu_us_per_order": round(1e6 * cpu_s / orders, 1),
+    }
+
+
+async def _until_all_have(books: Sequence[LiveBook], log_index: int) -> None:
+    async with asyncio.timeout(DEADLINE_S):
+        for book in books:
+            await book.wait_until(lambda one: one.log_index >= log_index)
+
+
+async def _until_shown(cluster: LocalCluster, accounts: Sequence[str], seconds: float) -> Measurement:
+    async def watch(book: LiveBook) -> list[tuple[int, float]]:
+        """When the book had which log index."""
+        seen = []
+        async for _ in book.changes():
+            seen.append((book.log_index, time.perf_counter()))
+            if book.sequence >= last_sequence:
+                break
+        return seen
+
+    async def enter(number: int, account: str) -> tuple[int, float]:
+        due_at = began_at + number / _ORDERS_PER_S
+        await asyncio.sleep(due_at - time.perf_counter())
+        report = await sessions[account].submit(_order(account, "buy", 9_000 + number % 50))
+        return report["log_index"], due_at
+
+    orders = max(1, round(seconds * _ORDERS_PER_S))
+    async with (
+        _connected(cluster, accounts, has_books=True) as (sessions, books),
+        asyncio.timeout(seconds + DEADLINE_S),
+    ):
+        for account, session in sessions.items():  # A session connects with its first command.
+            first = await session.submit(_order(account, "buy", 9_000))
+        await _until_all_have(books, first["log_index"])
+        began_at, last_sequence = time.perf_counter() + 0.1, books[0].sequence + orders
+        watched, entered = await asyncio.gather(
+            asyncio.gather(*map(watch, books)), asyncio.gather(*map(enter, range(orders), cycle(accounts)))
+        )
+    times_s = [max(seen[bisect_left(seen, (index,))][1] for seen in watched) - due_at for index, due_at in entered]
+    how = f"Orders are sent on schedule. Each is timed from when it was due until the last book has it. {_WHERE}"
+    figures = {"participants": len(accounts), "orders_per_s": _ORDERS_PER_S, **percentiles(times_s)}
+    return Measurement(STEPS[2], how, figures, times_s=times_s)
