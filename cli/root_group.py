@@ -82,9 +82,15 @@ class Place(NamedTuple):
 
 
 PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
+    "Start here": {
+        "demo": Place("cli.demo.command"),
+        "node": Place("cli.commands.operating.node", is_group=True),
+        "submit": Place("cli.commands.trading.orders"),
+        **dict.fromkeys(("sandbox", "sandbox run"), Place("cli.commands.sandbox")),
+    },
     "Trade": {
         **dict.fromkeys(
-            ("submit", "cancel", "cancel-all", "cancel-after", "replace", "orders"),
+            ("cancel", "cancel-all", "cancel-after", "replace", "orders"),
             Place("cli.commands.trading.orders"),
         ),
         **dict.fromkeys(("fills", "settlements"), Place("cli.commands.trading.history")),
@@ -101,7 +107,6 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     "Operate a cluster": {
         "verify": Place("cli.commands.operating.verify"),
         **dict.fromkeys(("backup", "restore"), Place("cli.commands.operating.backup")),
-        "node": Place("cli.commands.operating.node", is_group=True),
         "gateway": Place("cli.commands.operating.gateway", is_group=True),
         "account": Place("cli.commands.operating.account", is_group=True),
         "fix": Place("cli.commands.operating.fix", is_group=True),
@@ -109,7 +114,7 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         "cluster": Place("cli.commands.operating.cluster", "cluster_app", is_group=True),
         "instrument": Place("cli.commands.operating.instrument", is_group=True),
         "question": Place("cli.commands.operating.adjustments", "question_app", is_group=True),
-        "maker": Place("cli.commands.traders"),
+        **dict.fromkeys(("maker", "traders"), Place("cli.commands.traders")),
     },
     "Manage money": {
         "asset": Place("cli.commands.trading.money", "asset_app", is_group=True),
@@ -121,13 +126,8 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     "Without a cluster": {
         "match": Place("cli.commands.match"),
         "simulate": Place("cli.commands.simulate"),
-        "log": Place("cli.commands.log", is_group=True),
-    },
-    "See it work": {
-        **dict.fromkeys(("sandbox", "sandbox run"), Place("cli.commands.sandbox")),
-        "traders": Place("cli.commands.traders"),
-        "demo": Place("cli.demo.command"),
         "bench": Place("cli.commands.bench"),
+        "log": Place("cli.commands.log", is_group=True),
     },
 }
 """The commands by the headings of `raftbook --help`."""

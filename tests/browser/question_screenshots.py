@@ -1,7 +1,7 @@
 """Pictures of the page of questions: python -m tests.browser.question_screenshots FOLDER.
 
-It starts a node of its own. The file questions.png is that of docs/images. The others show each view on a phone and on
-a desk, light and dark.
+It starts a node of its own. The files questions.png and ranking.png are those of docs/images. The others show each
+view on a phone and on a desk, light and dark.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ import tempfile
 import time
 from itertools import product
 from pathlib import Path
+from random import Random
 
 from PIL import Image
 from playwright.async_api import Page, async_playwright
 
+from raftbook.serving.group.pseudonyms import pseudonym_of
 from tests.browser.chromium import launch, save_small
 from tests.browser.conftest import DESK, PHONE
 from tests.browser.test_questions import question, venue_of_questions
@@ -79,6 +81,20 @@ async def picture_views(page: Page, url: str, prefix: Path) -> None:
     await picture("mine", "text=Place")
 
 
+async def picture_ranking(page: Page, url: str, file: Path) -> None:
+    accounts, chance = [pseudonym_of(bytes(32), str(number)) for number in range(30)], Random(1)
+    enter(url, question("RAIN", "Will it rain?"), *(deposit(account, "1000", "start") for account in accounts))
+    for _ in range(120):
+        terms = str(chance.randrange(10, 90)), "RAIN", f"0.{chance.randrange(30, 70)}"
+        buyer, seller = chance.sample(accounts, 2)
+        enter(url, order(buyer, "buy", *terms), order(seller, "sell", *terms))
+    enter(url, {"op": "settle_question", "question": "RAIN", "winner": "yes"})
+    await open_with_key(page, f"{url}/ranking?settled=true&without=house,alice,bob", "trader")
+    await page.locator("tr", has_text=accounts[0]).wait_for()
+    await page.wait_for_timeout(500)
+    save_small(await page.screenshot(), file)
+
+
 async def take_pictures(data: Path, folder: Path) -> None:
     async with venue_of_questions(data, 1) as cluster, async_playwright() as playwright:
         url, browser = cluster.url("n1"), await launch(playwright)
@@ -87,6 +103,8 @@ async def take_pictures(data: Path, folder: Path) -> None:
             page = await browser.new_page(viewport={"width": width, "height": height}, color_scheme=theme)
             await picture_views(page, url, folder / f"questions-{width}-{theme}")
             await page.close()
+        projector = await browser.new_page(viewport={"width": 1440, "height": 810})
+        await picture_ranking(projector, url, folder / "ranking.png")
         await browser.close()
     views, gap, joined = ("list", "question", "bet", "mine"), 16, io.BytesIO()
     row = Image.new("RGB", (len(views) * (PHONE[0] + gap) + gap, PHONE[1] + 2 * gap), "#c7cdd9")

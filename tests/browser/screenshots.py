@@ -1,4 +1,4 @@
-"""Pictures of the page of a running sandbox: python -m tests.browser.screenshots URL FOLDER.
+"""Pictures of the page of a sandbox of three nodes: python -m tests.browser.screenshots FOLDER.
 
 The files page-*.png are those of docs/images. The others show the further views of a phone.
 """
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from playwright.async_api import async_playwright, expect
 
 import raftbook
+from raftbook.sandbox import Sandbox
 from tests.browser.chromium import launch
 from tests.browser.conftest import DESK, PHONE
 
@@ -50,7 +51,8 @@ async def take_pictures(url: str, folder: Path) -> None:
         for theme, phone_name in (("dark", "page-phone"), ("light", "page-phone-light")):
             page = await _open(browser, url, theme, DESK, 1)
             await page.fill("#ticket-quantity", "0.25")
-            await expect(page.locator("#connection-latency")).to_have_text(QUICK)
+            await expect(page.locator("#connection-latency")).to_have_text(QUICK, timeout=60_000)
+            await expect(page.locator("#agreement")).to_contain_text("3 of 3 nodes agree")
             await page.screenshot(path=folder / f"page-{theme}.png")
             await page.context.close()
             page = await _open(browser, url, theme, PHONE, 2)
@@ -84,9 +86,10 @@ async def _further_views(page: Page, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit("usage: python -m tests.browser.screenshots URL FOLDER")
-    pictures = Path(sys.argv[2])
+    if len(sys.argv) != 2:
+        sys.exit("usage: python -m tests.browser.screenshots FOLDER")
+    pictures = Path(sys.argv[1])
     pictures.mkdir(parents=True, exist_ok=True)
-    enter_orders(sys.argv[1])
-    asyncio.run(take_pictures(sys.argv[1], pictures))
+    with Sandbox(nodes=3, seed=7) as sandbox:
+        enter_orders(sandbox.url)
+        asyncio.run(take_pictures(sandbox.url, pictures))

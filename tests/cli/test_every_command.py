@@ -187,12 +187,12 @@ def test_prints_json_alone(tmp_path, monkeypatch):
 def test_the_help_has_every_command_under_a_heading_with_a_whole_sentence():
     text = CliRunner().invoke(app, ["--help"]).stdout
     for heading in (
+        "Start here:",
         "Trade:",
         "Follow the market:",
         "Operate a cluster:",
         "Manage money:",
         "Without a cluster:",
-        "See it work:",
     ):
         assert f"\n{heading}\n" in text
     group = typer.main.get_command(app)

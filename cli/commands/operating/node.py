@@ -22,7 +22,9 @@ if TYPE_CHECKING:
     from raftbook.cluster.maintenance.rejoin import Rejoin
     from raftbook.cluster.node.service import NodeService
 
-app = typer.Typer(help="Run a node, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True)
+app = typer.Typer(
+    help="Run a node with `node start`, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True
+)
 
 
 ConfigFile = Annotated[
