@@ -146,7 +146,7 @@ class TestWrongUsage:
         ("arguments", "words"),
         [
             (("sumbit",), ["sumbit", "submit"]),
-            (("start",), ["`raftbook node start` or `raftbook gateway start`"]),
+            (("start",), ["`raftbook node start` or `raftbook instance start`"]),
             (("add",), ["`raftbook instrument add`"]),
             (("book",), ["SYMBOL", "raftbook book --help"]),
             (("book", "ACME", "--deep", "3"), ["--deep", "--depth"]),
