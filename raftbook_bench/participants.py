@@ -12,6 +12,7 @@ from random import Random
 from typing import Final
 
 from raftbook.client import RaftbookClient
+from raftbook.client.documents import Report
 from raftbook.client.feed import Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.session import Session
@@ -98,7 +99,7 @@ async def _rate(cluster: LocalCluster, accounts: Sequence[str], seconds: float, 
         began_at, cpu_began_at = time.perf_counter(), time.process_time()
         orders = sum(await asyncio.gather(*(trade(*trader) for trader in traders * _OUTSTANDING)))
         last = await sessions[accounts[0]].submit(_order(accounts[0], "buy", 100))
-        await _until_all_have(books, last["log_index"])
+        await _until_all_have(books, _index_of(last))
         cpu_s = time.process_time() - cpu_began_at
         took_s = await until_at_rest(nodes) - began_at
     return {
@@ -106,6 +107,12 @@ async def _rate(cluster: LocalCluster, accounts: Sequence[str], seconds: float, 
         "orders_per_s": round(orders / took_s),
         "client_cpu_us_per_order": round(1e6 * cpu_s / orders, 1),
     }
+
+
+def _index_of(report: Report) -> int:
+    if report["status"] != "accepted" or report["log_index"] is None:
+        raise BenchmarkFailedError(f"an order was not accepted: {report}")
+    return report["log_index"]
 
 
 async def _until_all_have(books: Sequence[LiveBook], log_index: int) -> None:
@@ -128,7 +135,7 @@ async def _until_shown(cluster: LocalCluster, accounts: Sequence[str], seconds: 
         due_at = began_at + number / _ORDERS_PER_S
         await asyncio.sleep(due_at - time.perf_counter())
         report = await sessions[account].submit(_order(account, "buy", 9_000 + number % 50))
-        return report["log_index"], due_at
+        return _index_of(report), due_at
 
     orders = max(1, round(seconds * _ORDERS_PER_S))
     async with (
@@ -137,7 +144,7 @@ async def _until_shown(cluster: LocalCluster, accounts: Sequence[str], seconds: 
     ):
         for account, session in sessions.items():  # A session connects with its first command.
             first = await session.submit(_order(account, "buy", 9_000))
-        await _until_all_have(books, first["log_index"])
+        await _until_all_have(books, _index_of(first))
         began_at, last_sequence = time.perf_counter() + 0.1, books[0].sequence + orders
         watched, entered = await asyncio.gather(
             asyncio.gather(*map(watch, books)), asyncio.gather(*map(enter, range(orders), cycle(accounts)))
