@@ -182,8 +182,8 @@ def number(name: str, explanation: str, *, least: int = 1, metavar: str = "N", d
     return text(name, metavar, explanation, default=default, parser=whole_number(least))
 
 
-def limit(most: int) -> Any:
-    """The option --limit of a list. Its value is a number, "all" or None."""
+def number_or_all(name: str, explanation: str) -> Any:
+    """Its value is a number, "all" or None."""
 
     def parse(value: str) -> int | str:
         try:
@@ -191,7 +191,11 @@ def limit(most: int) -> Any:
         except typer.BadParameter as error:
             raise typer.BadParameter(f"{error.message}, or all") from None
 
-    return text("--limit", "N", f"List at most this many, up to {most}, or `all`. Default: 100.", parser=parse)
+    return text(name, "N", explanation, parser=parse)
+
+
+def limit(most: int) -> Any:
+    return number_or_all("--limit", f"List at most this many, up to {most}, or `all`. Default: 100.")
 
 
 def duration(name: str, explanation: str, *, metavar: str = "S", default: Any = None) -> Any:

@@ -133,7 +133,7 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     known = [instrument["symbol"] for instrument in instruments]
     for symbol in known:
         if symbol in concerned:
-            books[symbol] = await client.book(symbol, level=3)
+            books[symbol] = await client.book(symbol, level=3, depth="all")
             tickers = (await client.tickers(symbol=symbol))["tickers"]
             last_prices |= {one["symbol"]: price for one in tickers if (price := one.get("last_price"))}
     view = MarketView(

@@ -46,7 +46,7 @@ from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, ur
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
-from raftbook.errors import ConfigError, NoQuorumError, ProblemError
+from raftbook.errors import ConfigError, NoQuorumError, ProblemError, UnreachableError
 from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.security.tls import client_context
@@ -743,7 +743,9 @@ class RaftbookClient:
                 book.warning = f'a side of this book ends at the default depth of {most:,}; pass depth="all"'
             else:  # Only the snapshot of a feed has more. At the same node, it is at least as recent.
                 async with self.at(answer.url).feed("book" if level == 2 else "l3", symbol) as feed:
-                    book = _book_of_snapshot(await anext(feed), answer.log_index)
+                    if (snapshot := await anext(feed, None)) is None:
+                        raise UnreachableError("this client was closed while it read the book")
+                    book = _book_of_snapshot(snapshot, answer.log_index)
         return cast("Book", book) if level == 2 else cast("OrderBook", book)
 
     async def trades(

@@ -66,7 +66,8 @@ class Pipeline:
         try:
             while (oldest := await self._sent.get()) is not None:
                 await self._settle(oldest)
-                assert self._unanswered.popleft() is oldest, "batches are answered in the order in which they were sent"
+                settled = self._unanswered.popleft()
+                assert settled is oldest, "batches are answered in the order in which they were sent"
                 self._room.release()
                 for position, report in enumerate(oldest.reports, oldest.first_position):
                     yield position, report

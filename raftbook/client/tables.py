@@ -101,7 +101,7 @@ class BookTable(dict[str, Any]):
             [(row["price"], row["quantity"]) if isinstance(row, dict) else row for row in self[side]]
             for side in ("bids", "asks")
         )
-        return book_html(self["book"], bids, asks)
+        return book_html(self["book"], bids, asks) + (f"<p>{escape(self.warning)}</p>" if self.warning else "")
 
 
 def book_html(symbol: str, bids: Sequence[Sequence[object]], asks: Sequence[Sequence[object]]) -> str:

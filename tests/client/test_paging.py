@@ -108,3 +108,12 @@ def test_the_command_line_says_that_there_are_more(served, monkeypatch):
         result = CliRunner().invoke(app, ["trades", "ACME", "--url", served.first, "-o", "csv", *options])
         assert len(result.stdout.splitlines()) == 1 + rows
         assert ("--limit all" in result.stderr) == (not options)
+
+
+def test_the_command_line_says_that_a_book_has_more_levels(served):
+    with raftbook.connect(served.first) as client:
+        client.submit_many([new(f"deep{n}", price=str(n)) for n in range(1, 13)])
+    for options, rows in (((), 10), (("--depth", "10"), 10), (("--depth", "all"), 12)):
+        result = CliRunner().invoke(app, ["book", "ACME", "--url", served.first, "-o", "csv", *options])
+        assert len(result.stdout.splitlines()) == 1 + rows
+        assert ("--depth all" in result.stderr) == (not options)

@@ -251,7 +251,7 @@ def limits(
         "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0
     ),
     allowance: int | None = options.number(
-        "--allowance", "Set the allowance for the tips of icebergs and for searches; 0 for no limit.", least=0
+        "--allowance", "Set the allowance for icebergs and for searches; 0 for no limit.", least=0
     ),
     reset: bool = options.flag("--reset", "Give the account the limits of the venue again."),
     read: options.Read,

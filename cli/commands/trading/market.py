@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from typing import Final
 
@@ -9,7 +10,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, read_table, talk
-from cli.display.errors import WrongUsageError
+from cli.display.errors import WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import INSTRUMENTS, TRADES, ladder
 from cli.display.spreadsheet import INSTRUMENT_COLUMNS, TRADE_COLUMNS, print_book, print_rows
@@ -25,7 +26,9 @@ DEFAULT_DEPTH: Final = 10
 def book(
     *,
     symbol: options.Symbol,
-    depth: int = options.number("--depth", "Number of price levels on each side.", default=DEFAULT_DEPTH),
+    depth: int | None = options.number_or_all(
+        "--depth", f"Price levels on each side, or `all`. Default: {DEFAULT_DEPTH}."
+    ),
     watch: bool = options.flag("--watch", "Follow the book live until Ctrl-C. With -o json: one line per change."),
     read: options.Read,
     access: Access,
@@ -40,9 +43,13 @@ def book(
         from cli.display import live_book
 
         follow = live_book.watch_book if wants_table(output) else live_book.print_book
-        talk(access, lambda client: follow(client, symbol, depth))
+        most = sys.maxsize if str(depth) == "all" else depth or DEFAULT_DEPTH
+        talk(access, lambda client: follow(client, symbol, most))
         return
-    found = talk(access, lambda client: client.book(symbol, depth=depth, **read._asdict()))
+    found = talk(access, lambda client: client.book(symbol, depth=depth or DEFAULT_DEPTH + 1, **read._asdict()))
+    if depth is None and max(len(found["bids"]), len(found["asks"])) > DEFAULT_DEPTH:
+        del found["bids"][DEFAULT_DEPTH:], found["asks"][DEFAULT_DEPTH:]
+        tell(f"warning: the book has more than these {DEFAULT_DEPTH} levels; add --depth all, or a number")
     print_result(found, output, ladder, print_book)
 
 
