@@ -47,6 +47,7 @@ class Sandbox:
         prices: File | Iterable[File] | Mapping[str, File] = (),
         speed: float = 1.0,
         limits: Literal["none", "binance"] = "none",
+        columns: str | Iterable[str] = (),
     ) -> None:
         if isinstance(prices, Mapping):
             prices = [f"{symbol}={os.fspath(file)}" for symbol, file in prices.items()]
@@ -62,6 +63,7 @@ class Sandbox:
             files,
             speed,
             limits,
+            (columns,) if isinstance(columns, str) else tuple(columns),
         )
         self._process: subprocess.Popen[bytes] | None = None
         self._clients = contextlib.ExitStack()

@@ -58,10 +58,10 @@ def test_a_signal_ends_the_command_while_it_reads_a_file(tmp_path):
 
 
 def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_stays(tmp_path, program_at):
-    rows = ["time,open,high,low,close", "2021-05-19 00:00,42000,42100,41000,41500"]
+    rows = ["time,open,high,low,x", "2021-05-19 00:00,42000,42100,41000,41500"]
     rows += ["2021-05-19 00:01,41500,43000.01,30000,36000", "2021-05-19 00:02,36000,37000,35000,36500.5"]
     (tmp_path / "crash.csv").write_text("\n".join(rows))
-    with Sandbox(prices=tmp_path / "crash.csv", symbols="BTCUSDT", speed=240) as sandbox:
+    with Sandbox(prices=tmp_path / "crash.csv", symbols="BTCUSDT", speed=240, columns="close=x") as sandbox:
         bot = program_at(sandbox.url)
 
         def traded():
