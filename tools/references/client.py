@@ -54,7 +54,11 @@ _ALIASES: Final = {
     name: str(value).replace("typing.", "").replace("'", '"')
     for name, value in (*vars(documents).items(), ("Encoding", typing.Literal["json", "cbor"]))
     if typing.get_origin(value) is typing.Literal
-} | {"TimeLike": str(TimeLike).replace("datetime.", ""), "NumberLike": str(NumberLike).replace("decimal.", "")}
+} | {
+    "TimeLike": str(TimeLike).replace("datetime.", ""),
+    "NumberLike": str(NumberLike).replace("decimal.", ""),
+    "Limit": 'int | Literal["all"] | None',
+}
 """Names for a choice of words or types, such as SideName, which the reference replaces with the choice."""
 
 

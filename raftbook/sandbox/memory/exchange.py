@@ -187,7 +187,7 @@ def in_memory(
     The same calls give the same answers.
 
     With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.
-    With `step_s`, they act every so many seconds, so the market does not depend on how you move the clock.
+    With `step_s`, they act at that interval, so the market does not depend on how you move the clock.
 
     `copy.deepcopy` and `pickle` give an independent exchange with the same future, without open feeds and sessions.
 
