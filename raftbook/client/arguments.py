@@ -54,7 +54,7 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
     A new order or list without an id gets one from `new_id`, so that it can be submitted again safely. Raises TypeError
     if `command` is not a command, and InvalidCommandError for NaN or a time without a zone.
     """
-    if isinstance(command, Mapping):
+    if isinstance(command, (dict, Mapping)):  # The first check is much quicker.
         command = command if isinstance(command, dict) else dict(command)
         command = plain_fields(command)
         if "orders" in command and isinstance(orders := _rows_if_frame(command["orders"]), list | tuple):

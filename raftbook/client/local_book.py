@@ -14,7 +14,8 @@ from raftbook.client.tables import MOST_SHOWN, book_html
 from raftbook.client.transport.loops import elsewhere
 from raftbook.errors import SequenceGapError, UnreachableError
 from raftbook.formats.json import decimal_text
-from raftbook.market_data import Level2Book, Level3Book, LevelChange, OrderChange
+from raftbook.market_data import Level2Book, Level3Book, OrderChange
+from raftbook.market_data.values import PriceLevel
 from raftbook.vocabulary.types import Side
 
 if TYPE_CHECKING:
@@ -142,14 +143,16 @@ class LocalBook:
 
     def _change(self, message: Any) -> None:
         """Takes the levels or orders in a snapshot or update."""
-        sides = [(Side.BUY, message.get("bids", ())), (Side.SELL, message.get("asks", ()))]
         if self._level3 is None:
-            for side, levels in sides:
-                for price, text in levels:
-                    quantity = self._quantity(text)
+            for name, levels in (("bids", self._level2.bids), ("asks", self._level2.asks)):
+                for price, quantity in message.get(name, ()):
+                    if levels.best is None:  # The first level tells the decimals of all.
+                        self._price_decimals, self._quantity_decimals = _decimals(price), _decimals(quantity)
+                    units = int(quantity.replace(".", ""))
                     # The feed does not count the orders of a level: 1 stands for any number.
-                    self._level2.apply([LevelChange(side, self._price(price), quantity, int(quantity > 0))])
+                    levels.set(PriceLevel(int(price.replace(".", "")), units, 1 if units else 0))
             return
+        sides = [(Side.BUY, message.get("bids", ())), (Side.SELL, message.get("asks", ()))]
         orders = [(order, side, True) for side, orders in sides for order in orders]
         orders += [(order, _SIDES[order["side"]], order["to_back"]) for order in message.get("orders", ())]
         self._level3.apply(
@@ -214,7 +217,7 @@ class LiveBook(LocalBook):
         super().__init__(symbol)
         self._feed = feed
         self._task: asyncio.Task[None] | None = None
-        self._changed = asyncio.Event()
+        self._waiters: list[asyncio.Future[bool]] = []
         feed.notify_staleness(self._tell)
 
     async def __aenter__(self) -> Self:
@@ -225,6 +228,7 @@ class LiveBook(LocalBook):
             raise
         self._task = asyncio.create_task(self._follow(), name=f"local book of {self.symbol}")
         self._task.add_done_callback(self._abandon)
+        self._task.add_done_callback(lambda _: self._tell(has_changed=False))
         return self
 
     def _abandon(self, _: object) -> None:
@@ -243,13 +247,12 @@ class LiveBook(LocalBook):
         assert self._task is not None, "use the book in an `async with` block"
         if self._task.get_loop() is not asyncio.get_running_loop():
             raise elsewhere("book")
-        event = self._changed
-        waiting = asyncio.ensure_future(event.wait())
+        self._waiters.append(waiter := self._task.get_loop().create_future())
         try:
-            await asyncio.wait((waiting, self._task), return_when=asyncio.FIRST_COMPLETED)
+            has_changed = not self._task.done() and await waiter
         finally:
-            waiting.cancel()
-        if not event.is_set():
+            self._waiters.remove(waiter)
+        if not has_changed:
             await self._task
             raise UnreachableError(f"the feed of {self.symbol} has ended: it was closed, or its client was")
 
@@ -277,6 +280,7 @@ class LiveBook(LocalBook):
                 continue
             self._tell()
 
-    def _tell(self) -> None:
-        self._changed.set()
-        self._changed = asyncio.Event()
+    def _tell(self, *, has_changed: bool = True) -> None:
+        for waiter in self._waiters:
+            if not waiter.done():
+                waiter.set_result(has_changed)

@@ -15,6 +15,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
+from math import inf
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
@@ -53,19 +54,28 @@ MAX_WAIT_S: Final = 60.0
 class _Command:
     """One command, until its future is done. `was_sent` is about the open connection."""
 
-    __slots__ = ("deadline", "delivery", "future", "number", "timer", "was_sent")
+    __slots__ = ("attempts", "deadline", "document", "future", "number", "was_sent")
 
-    def __init__(self, number: int, document: Mapping[str, object], deadline: float) -> None:
+    def __init__(
+        self, number: int, document: Mapping[str, object], future: asyncio.Future[Report], deadline: float
+    ) -> None:
         self.number = number
-        self.delivery = Delivery([document])
-        self.future: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
+        self.document = document
+        self.future = future
         self.deadline = deadline
-        self.timer: asyncio.TimerHandle | None = None
         self.was_sent = False
+        self.attempts: Delivery | None = None
+        """Most commands get a definite report at once, and never need it."""
+
+    @property
+    def delivery(self) -> Delivery:
+        if self.attempts is None:
+            self.attempts = Delivery([self.document])
+        return self.attempts
 
     def request(self, left_s: float) -> tuple[int, float, Mapping[str, object]]:
         """For `send_commands`. The node gets less time if the command may be sent to another one."""
-        document = self.delivery.documents[0]
+        document = self.document
         longest_s = ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S
         return self.number, min(longest_s, max(0.0, left_s)), document
 
@@ -119,6 +129,9 @@ class Session:
         self._unanswered: dict[int, _Command] = {}
         self._unsent: deque[_Command] = deque()
         self._last_number = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._expires_at = inf
+        """No command has an earlier deadline. One timer serves all."""
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
         self._has_room.set()
@@ -162,6 +175,7 @@ class Session:
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
+        self._set_timer(inf)
         for command in list(self._unanswered.values()):
             command.future.cancel()
             self._forget(command)
@@ -226,10 +240,11 @@ class Session:
         http = self._streams.http
         document = with_not_after(as_document(command, http.new_id), http.clock.now_ns())
         self._streams.check_command(document)
-        loop = asyncio.get_running_loop()
+        loop = self._task.get_loop()
         self._last_number += 1
-        entry = _Command(self._last_number, document, loop.time() + float(wait_s))
-        entry.timer = loop.call_at(entry.deadline, self._expire, entry)
+        entry = _Command(self._last_number, document, loop.create_future(), loop.time() + float(wait_s))
+        if entry.deadline < self._expires_at:
+            self._set_timer(entry.deadline)
         entry.future.add_done_callback(lambda _: self._forget(entry))
         self._unanswered[entry.number] = entry
         self._unsent.append(entry)
@@ -367,14 +382,18 @@ class Session:
     # ---------------------------------------------------------------- answers
 
     def _reported(self, command: _Command, report: Report) -> None:
-        command.delivery.answered([0], [report])  # First, so that no later failure makes it look unsent.
+        # The report is kept first, so that no later failure makes the command look unsent.
+        if command.attempts is None and is_definite(report) and not command.future.done():
+            command.future.set_result(report)
+        else:
+            command.delivery.answered([0], [report])
         command.was_sent = False
         self._streams.http.clock.has_passed(report.get("timestamp", 0))
         self._streams.nodes.heard(report.get("log_index") or 0)
         if self._on_report is not None:
             self._on_report(report)
         if command.future.done():
-            return  # Canceled or timed out in this turn of the loop.
+            return  # Answered, canceled or timed out in this turn of the loop.
         if is_definite(report) and command.delivery.earlier_copies():
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
@@ -424,9 +443,19 @@ class Session:
             else:
                 self._give_up(command, UnreachableError(self._problem))
 
-    def _expire(self, command: _Command) -> None:
-        late = "no answer in time" if command.was_sent else f"it could not be sent in time: {self._problem}"
-        self._give_up(command, UnreachableError(late))
+    def _set_timer(self, deadline: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._expires_at = deadline
+        self._timer = None if deadline == inf else asyncio.get_running_loop().call_at(deadline, self._expire)
+
+    def _expire(self) -> None:
+        now, commands = max(self._expires_at, asyncio.get_running_loop().time()), self._unanswered.values()
+        for command in commands:
+            if command.deadline <= now:
+                late = "no answer in time" if command.was_sent else f"it could not be sent in time: {self._problem}"
+                self._give_up(command, UnreachableError(late))
+        self._set_timer(min((command.deadline for command in commands if command.deadline > now), default=inf))
 
     def _give_up(self, command: _Command, error: Exception) -> None:
         if command.future.done():
@@ -444,7 +473,5 @@ class Session:
     def _forget(self, command: _Command) -> None:
         if command.future.cancelled() and (command.was_sent or command.delivery.is_in_doubt):
             self._doubt()
-        if command.timer is not None:
-            command.timer.cancel()
         self._unanswered.pop(command.number, None)
         self._has_room.set()

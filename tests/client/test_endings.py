@@ -101,6 +101,18 @@ async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
         assert (await session.send({"op": "new", "client_order_id": "b"}))["status"] == "accepted"
 
 
+async def test_each_command_ends_at_its_own_deadline():
+    clock, waits_s, ended = asyncio.get_running_loop().time, (0.3, 0.1, 0.4, 0.2), []
+    async with Session(ScriptedStreams(Connection())) as session:
+        began_at = clock()
+        for wait_s in waits_s:
+            answer = session.send({"op": "new"}, wait_s=wait_s)
+            answer.add_done_callback(
+                lambda one, wait_s=wait_s: ended.append((wait_s, round(clock() - began_at, 2), type(one.exception())))
+            )
+    assert ended == [(wait_s, wait_s, OutcomeUnknownError) for wait_s in sorted(waits_s)]
+
+
 async def test_a_misspelt_operation_fails_alone():
     connection = Connection()
     async with Session(ScriptedStreams(connection)) as session:

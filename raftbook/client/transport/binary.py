@@ -36,6 +36,9 @@ class _Undecided(Decimals):
         return {}
 
 
+_UNDECIDED: Final = _Undecided()
+
+
 def order_bytes(document: Mapping[str, object]) -> bytes | None:
     """A new order, list, cancel or replace in the bytes of the log.
 
@@ -45,7 +48,7 @@ def order_bytes(document: Mapping[str, object]) -> bytes | None:
     if document.get("op") not in _ORDER_OPERATIONS:
         return None
     try:
-        return encode_command(command_from_json(msgspec.json.encode(document), decimals=_Undecided()))
+        return encode_command(command_from_json(msgspec.json.encode(document), decimals=_UNDECIDED))
     except (InvalidCommandError, TypeError, ValueError, OverflowError, RecursionError):
         return None
 

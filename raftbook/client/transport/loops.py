@@ -29,6 +29,16 @@ def elsewhere(what: str) -> UnusableError:
     )
 
 
+class _Process:
+    """Saves a system call for each message."""
+
+    id = os.getpid()
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(after_in_child=lambda: setattr(_Process, "id", os.getpid()))
+
+
 class Home(NamedTuple):
     """An event loop, and the process that has used it."""
 
@@ -37,15 +47,15 @@ class Home(NamedTuple):
 
     @staticmethod
     def here() -> Home:
-        return Home(os.getpid(), asyncio.get_running_loop())
+        return Home(_Process.id, asyncio.get_running_loop())
 
     @property
     def is_gone(self) -> bool:
-        return self.process_id != os.getpid() or self.loop.is_closed()
+        return self.process_id != _Process.id or self.loop.is_closed()
 
     def check(self, what: str) -> None:
         """Raises UnusableError unless the caller runs here."""
-        if self.loop is not asyncio.get_running_loop() or self.process_id != os.getpid():
+        if self.loop is not asyncio.get_running_loop() or self.process_id != _Process.id:
             raise elsewhere(what)
 
     async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -17,6 +17,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from itertools import accumulate
 from math import inf
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
@@ -24,7 +25,7 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 from raftbook.errors import NotReadyError, ProblemError, RaftbookError
 from raftbook.queries.listings import check_listed
 from raftbook.records.feed import Feed, MarketChannel, TapeChannel
-from raftbook.records.feed.channels import TRADES_IN_SNAPSHOT, OwnFormat, Snapshot
+from raftbook.records.feed.channels import TRADES_IN_SNAPSHOT, AccountOrders, OwnFormat, Snapshot
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.serving.desk.feeds.alarm import Alarm
@@ -534,6 +535,7 @@ class Delivery:
         loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
         began_at, until = loop.time(), time.perf_counter() + SLICE_S
         touched: list[Outlet] = []
+        concerned = cache(partial(_accounts_after, feed))
         while unserved:
             group = unserved.popleft()
             head = group.channel.head(feed) if group.members else -1
@@ -543,8 +545,13 @@ class Delivery:
                     next_due_at = min(next_due_at, group.due_at)
                 else:
                     group.due_at = began_at + group.interval_s
-                    group.head = head
-                    self._deliver_to(group, feed, touched)
+                    before, group.head = group.head, head
+                    channel = group.channel
+                    if type(channel) is AccountOrders and (news := concerned(before)) and channel.account not in news:
+                        for subscription in group.members:
+                            subscription.position = max(subscription.position, head)
+                    else:
+                        self._deliver_to(group, feed, touched)
             if time.perf_counter() >= until:
                 break
         for outlet in touched:
@@ -583,6 +590,12 @@ class Delivery:
                 if subscription.outlet.queue(bundle.frames):
                     touched.append(subscription.outlet)
         group.forget_bundles()
+
+
+def _accounts_after(feed: Feed, index: int) -> set[str] | None:
+    """The accounts with events after `index`. None if that is unknown, or more than one step would look at."""
+    entries = None if feed.events_after(index, STEP_EVENTS) > STEP_EVENTS else feed.entries_after(index)
+    return None if entries is None else {account for entry in entries for account in entry.by_account}
 
 
 async def _has_read(outlet: Outlet) -> None:
