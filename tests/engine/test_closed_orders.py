@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import tracemalloc
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 import pytest
 
@@ -84,8 +86,7 @@ def test_an_account_that_has_nothing_left_takes_no_memory():
     assert len(registry.accounts) <= IDLE_ACCOUNTS
 
 
-@pytest.mark.campaign
-def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
+def bytes_of_a_closed_order():
     exchange = Exchange(feature_level=2)
     exchange.apply(1, Entry(0, (Run("n1.1", 1, (ACME,)),)))
 
@@ -97,9 +98,14 @@ def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
     trade(range(2, 3_000))
     tracemalloc.start()
     trade(range(3_000, 9_000))
-    size_bytes, _ = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
-    assert size_bytes / 6_000 < 600
+    return tracemalloc.get_traced_memory()[0] / 6_000
+
+
+@pytest.mark.campaign
+def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
+    """In a process of its own, since tracemalloc also counts what other threads and finalizers allocate."""
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        assert 100 < pool.submit(bytes_of_a_closed_order).result() < 600
 
 
 def test_an_account_with_money_is_kept_though_it_has_no_orders():
