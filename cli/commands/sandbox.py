@@ -78,7 +78,10 @@ def sandbox(
     context: typer.Context,
     market: Market,
     port: int = options.number(
-        "--port", "The port of the first node. 0 takes free ones. Default: 8101.", least=0, default=8101
+        "--port",
+        "The port of the first node. FIX gets the one 1,000 higher. 0 takes free ones. Default: 8101.",
+        least=0,
+        default=8101,
     ),
     limits: str = _limits("none"),
     output: options.Output = None,

@@ -85,6 +85,16 @@ def test_the_user_tells_the_price_from_the_quantity(text):
     assert pasted(orders, text) == [[SELL], [SELL | {"quantity": "60", "price": "300"}]]
 
 
+def test_money_is_not_proposed_as_a_quantity():
+    assert pasted(orders, "symbol,side,Budget\nA,buy,500") == [
+        [{"op": "new", "symbol": "A", "side": "buy", "spend": "500"}]
+    ]
+
+
+def test_the_first_row_may_lack_a_named_column():
+    assert orders("buy,5\nsell,300,60", ["side=1", "quantity=2", "price=3"])[1] == SELL
+
+
 def test_a_row_in_doubt_is_no_order():
     assert "does not say the side" in orders("direction,qty,price\n-1,300,60")[0]
     assert "does not say the side" in orders("way,qty,price\n1,300,60", ["side=way"])[0]
@@ -102,6 +112,10 @@ def test_a_price_may_say_market_unless_the_type_differs():
         ("Order Side,qty,price\n1,3,6", [], "no column holds the side"),
         ("side,qty,Order Price,Unit Price\nbuy,3,6,7", [], "unknown columns 'Order Price', 'Unit Price'"),
         ("side,Order Quantity ($),price\nbuy,3,6", [], "holds money"),
+        ("symbol,Buy,Sell,qty,price\nA,0,,5,10", [], "no column holds the side"),
+        ("side,qty,price,Stop Order\nbuy,3,6,1", [], "unknown column 'Stop Order'"),
+        ("side,qty,Total Price\nbuy,3,18", [], "if it is a sum, add a column with the price"),
+        ("#,side,qty\n1,buy,3", ["price=$"], "no such column"),
         ("side,qty\nbuy,3", ["price=3"], "no such column"),
         ("side,qty\nbuy,3", ["price=2", "qty=2"], "given as price and as quantity"),
         ("side,qty\nbuy,3", ["cost=2"], "expected a field"),
@@ -157,6 +171,24 @@ def test_candles_are_recognised(prices, names, row):
 def test_prices_in_doubt_are_refused_with_options_that_work(prices, names, row):
     (path,) = pasted(prices, "\n".join([names, row.replace("#", "1"), row.replace("#", "2")]))
     assert set(path) == {5}
+
+
+def test_the_user_hears_of_another_column_that_may_have_the_price(prices, tmp_path):
+    with pytest.raises(RaftbookError, match=r"price=Many.*may as well be in column 'Worth'"):
+        prices("When,Many,Worth\n2024-01-01,0.5,42000\n")
+    assert prices(text := "1704067200,2,42000\n") == [2]
+    (note,) = read_recording(tmp_path / "a.csv", tmp_path / "spool").notes
+    assert prices(text, shlex.split(note.split("`")[1])[1::2]) == [42000]
+
+
+def test_a_high_alone_makes_no_candle(prices):
+    assert prices("Date,Price,High 24h\n2024-01-01,5,6\n", ["time=Date"]) == [5]
+
+
+def test_unknown_column_names_become_no_person():
+    assert pasted(people, "Who,Purse\nAnn,5") == [[("Ann", "")]]
+    assert people("Wer,Post\nAnn,a@x.edu", ["name=1", "email=2"]) == [("Ann", "a@x.edu")]
+    assert len(people("Ben,n/a\nAnn,a@x.edu", ["name=1"])) == 2
 
 
 def test_words_do_not_change_what_the_usual_names_give(prices):

@@ -77,7 +77,8 @@ def given_names(cells: Iterable[str], named: Named) -> int:
 
 def place_named(names: Sequence[str], field: str, column: str, counts: Callable[[int], bool] = lambda _: True) -> int:
     """The column with this name, or else with this number. `counts` chooses among those with one name."""
-    found = [at for at, name in enumerate(names) if name and plain_name(name) == plain_name(column)]
+    wanted = plain_name(column) or column
+    found = [at for at, name in enumerate(names) if name and (plain_name(name) or name) == wanted]
     found = list(filter(counts, found)) or found[:1] or [at for at in range(len(names)) if column == str(at + 1)]
     if not found:
         raise InvalidCommandError(f"{field}={column[:80]}: there is no such column; {listed(names)}")

@@ -8,14 +8,14 @@ from typing import Final
 
 from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
-from raftbook.formats.order_files.columns import SKIP, Named, Words, given_names, plain_name, proposal
+from raftbook.formats.order_files.columns import SKIP, Named, Words, given_names, options, plain_name, proposal
 
 WORDS: Final = Words(
     "order ord",
     side="side direction buy buying sell selling bid ask transaction + is or type flag indicator",
     quantity="quantity qty size shares units + number num no of share",
     price="price px prc + limit lmt unit",
-    stop_price="stop trigger + price px",
+    stop_price="stopprice stoppx triggerprice triggerpx",
     symbol="symbol sym ticker instrument stock security product pair + trading currency name code id",
     account="account acct user trader participant + trading name code id number no",
     client_order_id="clientorder clord + id ref number no",
@@ -27,6 +27,8 @@ AT_MARKET: Final = ("mkt", "market")
 _OF_WORDS: Final = ("side", "order_type", "op", "time_in_force")
 _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _FEWEST_NAMES: Final = 2
+_SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(price|amount|$)")
+"""A column with such a word may hold the money for the whole order."""
 
 
 def usual_names(cells: Sequence[str]) -> int:
@@ -45,10 +47,14 @@ def fit(cells: Sequence[str], named: Named = ()) -> tuple[int, ...]:
 
 
 def side_in(name: str, cell: str) -> str:
-    """A word for the side, or nothing. True and 1 say it only under a name such as `is_buy`."""
-    asks = re.fullmatch("(is)?((?P<buy>buy|bid)|sell|ask)(ing|order|side|flag)?", plain_name(name))
-    if asks and cell.casefold() in _TRUTHS:
-        return "buy" if _TRUTHS[cell.casefold()] == bool(asks["buy"]) else "sell"
+    """A word for the side, or nothing. True and 1 say it only under a name such as `is_buy`.
+
+    Under a bare `Buy`, a no may mean to do nothing.
+    """
+    asks = re.fullmatch("(?P<is>is)?((?P<buy>buy|bid)|sell|ask)((?P<ing>ing|side)|order|flag)?", plain_name(name))
+    is_true = _TRUTHS.get(cell.casefold())
+    if asks and is_true is not None and (is_true or asks["is"] or asks["ing"]):
+        return "buy" if is_true == bool(asks["buy"]) else "sell"
     return cell if is_word_of("side", cell) else ""
 
 
@@ -63,21 +69,24 @@ def holds(field: str, name: str, cells: Collection[str]) -> bool:
 def advice(names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str]) -> str:
     """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
     fields: dict[int, str] = {}
+    sums = [at for at in unknown if _SUM.search(plain_name(names[at]))]
     shapes = {"symbol": r"(?=.*[A-Z]{2})[A-Z0-9./_-]+", "client_order_id": r"[A-Za-z]+[_-]?[0-9]+"}
 
     def rank(field: str, at: int) -> tuple[bool, bool, bool, int]:
         is_text, has_decimals = (any(re.search(one, cell) for cell in unknown[at]) for one in (r"^\D+$", "[.,]"))
         return WORDS.field_of(names[at]) == field, is_text, has_decimals == (field == "price"), at
 
-    for field in (*_OF_WORDS, "price", "quantity", *shapes):
+    for field in (*_OF_WORDS, "price", "quantity", "spend", *shapes):
         fitting = [
             at
             for at, cells in unknown.items()
             if at not in fields and holds(field, names[at], cells)
+            if field not in NUMBERS or (field == "spend") == (at in sums)
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
             if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
         ]
-        if fitting and field not in taken and not (field == "quantity" and "spend" in taken):
+        rivals = ("quantity", "spend") if field in ("quantity", "spend") else (field,)
+        if fitting and {*taken, *fields.values()}.isdisjoint(rivals):
             fields[max(rank(field, at) for at in fitting)[-1]] = field
     for at, cells in unknown.items():  # Of two columns for one field, the first.
         meant = column_named(names[at])[0] or WORDS.field_of(names[at])
@@ -86,6 +95,9 @@ def advice(names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Co
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
             return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
+    if sums and {*taken, *fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
+        how = options(names, {sums[0]: "price"})
+        return f"if {names[sums[0]]!r} is the price of one unit, add {how}; if it is a sum, add a column with the price"
     choices = [{at: fields.get(at, SKIP) for at in sorted(unknown)}]
     if (swapped := {"price": "quantity", "quantity": "price"}).keys() <= {*fields.values()}:
         choices.append({at: swapped.get(field, field) for at, field in choices[0].items()})

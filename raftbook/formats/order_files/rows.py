@@ -67,9 +67,9 @@ def below_titles(rows: Sequence[Row]) -> Row:
     return rows[0] if rows else Row(1, [])
 
 
-def no_names(first: Row) -> Row:
+def no_names(first: Row, width: int = 0) -> Row:
     """Stands for the column names of a table that has none."""
-    return Row(first.number - 1, [""] * len(first.cells))
+    return Row(first.number - 1, [""] * max(len(first.cells), width))
 
 
 def place_of(cell_name: str) -> int:

@@ -173,7 +173,10 @@ class Table:
             has_side = any(side_in("", cell) for row in top for cell in row.cells)
             if not named:
                 refuse_by_cells(first.cells, may_have_sides=has_side)
-            names = no_names(first) if any(map(is_number, first.cells)) else first
+            # The first row may end before a column that the user has named, such as the price.
+            last = max((int(column[:9]) for _, column in named if column.isdecimal()), default=0)
+            width = min(last, max(len(row.cells) for row in top))
+            names = no_names(first, width) if any(map(is_number, first.cells)) else first
         before = takewhile(lambda row: row.number <= names.number and row != names, self._sheet.rows())
         self._notes += skipped([row.number for row in before], "before the column names")
         return names.number, names.cells

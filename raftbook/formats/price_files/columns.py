@@ -60,6 +60,10 @@ _RIVALS: Final[Mapping[str, Collection[str]]] = {
     "close": (*PRICE_NAMES, *_OF_CANDLES["close"]),
 }
 """The usual names that do not count if the user names a column for the field."""
+_AS_KRAKEN: Final = (
+    "the columns have no names, so column 2 is read as the price, as in Kraken's trades; "
+    "if column 3 has the price, add `--column time=1 --column price=3`"
+)
 _BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
 
 
@@ -166,6 +170,8 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
         {at: "time" if at in dates else cells[at] for at in values},
         lambda at, field: field not in closed and at in (times if field == "time" else numbers),
     )
+    is_candle = all({*names, *found.values()} & {*_RIVALS[field]} for field in CANDLE)
+    found = {at: field for at, field in found.items() if is_candle or field not in CANDLE[:-1]}
     names = [found.get(at, name) for at, name in enumerate(names)]
     clocks = [at for at, cell in values.items() if _is_clock(cell, is_named_so=False)]
     if "time" in found.values() and len(clocks) == 1:
@@ -192,6 +198,8 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
         if names[at] in ("date", *_SYMBOL_NAMES) and kept.count(names[at]) > 1:
             fields.setdefault(at, SKIP)
     how = f"; {proposal(cells, fields, values)}" if fields and (times or named) else ""
+    if how and "price" in fields.values() and (others := [at for at in numbers if at not in fields]):
+        how += f"; the price may as well be in column {' or '.join(repr(cells[at] or at + 1) for at in others[:10])}"
     raise head.fault(index - any(cells), f"{cause}; {listed(cells)}{how}")
 
 
@@ -277,6 +285,6 @@ def _by_shape(cells: list[str]) -> Columns | None:
     if numbers >= len(CANDLE):  # Binance's klines have 12 columns, Kraken's 7 and freqtrade's 6.
         return Columns((0,), (1, 2, 3, 4), 6 if width == 12 else None)
     # Kraken's trades have a quantity, and newer ones a side.
-    if (width in (2, 3) and numbers == width - 1) or (numbers == 2 and after in ("b", "s")):
-        return Columns((0,), (1,))
+    if (width, numbers) == (2, 1) or (numbers == 2 and (width == 3 or after in ("b", "s"))):
+        return Columns((0,), (1,), notes=[_AS_KRAKEN] * (numbers == 2))
     return None

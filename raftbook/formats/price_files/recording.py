@@ -105,7 +105,7 @@ def _table_of(path: Path, named: Named = ()) -> Table:
     for sheet in sources:
         with suppress(FaultError):
             tables.append(Table(sheet, named))
-    tables = [table for table in tables if not table.columns.notes] or tables
+    tables = [table for table in tables if not (table.columns.names and table.columns.notes)] or tables
     if len(tables) > 1:
         names = ", ".join(repr(table.source.name) for table in tables)
         raise FaultError(f"the sheets {names} all have prices; hide all but one")

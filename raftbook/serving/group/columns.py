@@ -11,6 +11,7 @@ from typing import Final
 from anyascii import anyascii
 
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.formats.order_files.columns import (
     Named,
     Words,
@@ -80,6 +81,12 @@ def _field_asked_for(name: str) -> str | None:
     return usual_field(name) or (None if bare in _ROLES else usual_field(bare)) or _LATER_FIELDS.get(bare)
 
 
+def why_skipped(names: Sequence[str], place: int) -> str:
+    """Beside usual names, words do not count: they would change the accounts of earlier imports."""
+    field = _WORDS.field_of(names[place])
+    return f"to read it, add {options(names, {place: field})}" if field else "it is no name and no asset"
+
+
 def usual_names(cells: Iterable[str]) -> int:
     """How many fields the cells name by their usual names."""
     return len({*map(usual_field, cells)} - {None})
@@ -126,6 +133,17 @@ def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
     return any(below) and not any(map(ROW_NUMBER.fullmatch, below[:1]))
 
 
+def _stands_out(first: Row, below: Sequence[Row]) -> bool:
+    """Whether it has only words, above a column of addresses or numbers. Then it is no person."""
+
+    def is_value(cell: str) -> bool:
+        return "@" in cell or is_number(cell)
+
+    words = [at for at, cell in enumerate(first.cells) if not PLACEHOLDER.fullmatch(cell)]
+    has_values = bool(below) and any(all(is_value(row.cell(at)) for row in below) for at in words)
+    return has_values and not any(re.search("[0-9@]", cell) for cell in first.cells)
+
+
 def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Row, Named]:
     """The column names, and `named` with the columns that only their words show. Raises InvalidCommandError."""
     first = below_titles(rows)
@@ -146,9 +164,13 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
         lambda at, field: field not in dict(named) and (at in emails) == (field == "email"),
     )
     if is_chosen:
-        return first if found or any(column and not column.isdecimal() for _, column in named) else no_names(
-            first
-        ), named
+        if found or any(column and not column.isdecimal() for _, column in named):
+            return first, named
+        if _stands_out(first, below):
+            notes.append(f"line {first.number} is read as the column names")
+            return first, named
+        notes.append(f"line {first.number} is read as a person; if it has the column names, give these and no numbers")
+        return no_names(first), named
     if found:
         notes += read_as(first.cells, found)
         return first, [*named, *((field, first.cells[at]) for at, field in found.items())]
@@ -157,6 +179,8 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
     fields = dict.fromkeys(texts[:1], "name") | dict.fromkeys(emails[:1], "email")
     is_table = all(len(row.cells) <= len(first.cells) for row in below) and "".join(first.cells).isprintable()
     readings = [(no_names(first), first), (first, person)][: 1 if person is first else 2] if fields and is_table else []
+    if person is not first and _stands_out(first, below):
+        del readings[:1]
     how = [proposal(row.cells, fields, {at: one.cell(at) for at in fields}) for row, one in readings]
     raise InvalidCommandError(
         f"there is no row with the column names, such as name,email; {'; or else, '.join(how) or 'add one'}"

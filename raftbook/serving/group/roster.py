@@ -55,6 +55,7 @@ from raftbook.serving.group.columns import (
     usual_header,
     usual_names,
     usual_places,
+    why_skipped,
 )
 from raftbook.serving.group.gradebooks import ASSIGNMENT, POINTS, TOTAL, why_no_person
 from raftbook.serving.group.owners import Owners, key_name
@@ -476,7 +477,8 @@ class _Table:
                 raise InvalidCommandError(
                     f"column {name!r} may hold amounts, but names no asset; add {how}; {_listed(self._assets)}"
                 )
-            self._notes.append(f"column {name or cell_name(place, 1)[:-1]!r} skipped: it is no name and no asset")
+            why = why_skipped(self._names, place)
+            self._notes.append(f"column {name or cell_name(place, 1)[:-1]!r} skipped: {why}")
 
     def _mark_of(self, place: int) -> str:
         """The decimal mark of a column. Empty if it does not show one."""
