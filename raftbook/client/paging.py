@@ -83,7 +83,10 @@ async def candles(ask: Ask, read: ReadOptions, limit: Limit, ask_trades: Ask) ->
 
 
 def _candles_of(answer: Answer) -> Table[Candle]:
-    return Table(cast("Candles", document_of(answer))["candles"])
+    document = cast("Candles", document_of(answer))
+    rows = Table(document["candles"])
+    rows.known_from = document.get("known_from")
+    return rows
 
 
 class _Size:
@@ -116,6 +119,7 @@ def _after(answer: Answer, read: ReadOptions) -> ReadOptions:
 def _joined(found: list[Table[Any]]) -> Table[Any]:
     rows = Table(row for page in found for row in page)
     rows.complete_from = max((page.complete_from for page in found if page.complete_from is not None), default=None)
+    rows.known_from = max((page.known_from for page in found if page.known_from is not None), default=None)
     return rows
 
 

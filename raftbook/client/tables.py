@@ -37,6 +37,8 @@ class Table(list[_T], Generic[_T]):
     """
 
     complete_from: int | None = None
+    known_from: int | None = None
+    """Of candles: those that begin before this time may lack trades."""
     is_cut: bool = False
     """Whether a limit has left out rows. With the highest limit of trades or candles, a full table counts as cut."""
     warning: str | None = None

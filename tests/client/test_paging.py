@@ -81,6 +81,17 @@ async def test_all_of_a_history_with_a_gap_warns(client):
         assert (await paging.trades(ask, {}, "all", None)).complete_from == 7
 
 
+@pytest.mark.parametrize("limit", [None, "all"])
+async def test_candles_say_from_when_on_they_are_whole(client, limit):
+    async def ask(read, **parameters):
+        answer = await client._read("/v1/candles/ACME", read, **parameters)
+        answer.document["known_from"] = 7
+        return answer
+
+    assert (await client.candles("ACME", limit=limit)).known_from is None
+    assert (await paging.candles(ask, {}, limit, partial(client._read, "/v1/trades/ACME"))).known_from == 7
+
+
 async def test_a_book_at_its_default_depth_warns(client, monkeypatch):
     assert client_module.DEFAULT_DEPTHS == {2: MAX_BOOK_DEPTH, 3: MAX_BOOK_ORDERS}
     monkeypatch.setitem(client_module.DEFAULT_DEPTHS, 2, 1)
