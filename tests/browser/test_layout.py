@@ -50,7 +50,7 @@ async def test_the_operator_sees_dead_nodes_and_reaches_halt_and_resume_at_every
     pages.may_lose_nodes = True
     page = await pages.open("n1", account="watchful")
     await page.goto(f"{cluster.url('n1')}/admin")
-    needs, dot = page.get_by_label("Needs a hand", exact=True), page.locator("#connection")
+    needs, dot = page.get_by_label("Alerts", exact=True), page.locator("#connection")
     await expect(page.get_by_label("Nodes", exact=True).locator("tbody tr")).to_have_count(3)
     acme = page.locator('tr[data-key="ACME"]')
     halt, resume = (acme.get_by_role("button", name=name, exact=True) for name in ("Halt", "Resume"))
@@ -65,7 +65,7 @@ async def test_the_operator_sees_dead_nodes_and_reaches_halt_and_resume_at_every
     async with RaftbookClient(cluster.url("n1")) as client:
         for need in await client.attention():  # Other tests share the cluster.
             await client.submit({"op": "set_status", "symbol": need["symbol"], "status": "trading"})
-        await expect(needs).to_contain_text("Nothing needs a hand.")
+        await expect(needs).to_contain_text("No alerts.")
         await expect(dot).to_have_attribute("data-phase", "live")
         await at_every_width(halt)
 
@@ -75,7 +75,7 @@ async def test_the_operator_sees_dead_nodes_and_reaches_halt_and_resume_at_every
         await expect(page.locator('tr[data-key="n3"] .role')).to_have_text("unreachable")
         await client.submit({"op": "set_status", "symbol": "ACME", "status": "halted"})
         try:
-            await expect(dot).to_have_text("n1 · 2 needs")
+            await expect(dot).to_have_text("n1 · 2 alerts")
             await at_every_width(resume, needs.get_by_role("button", name="Resume"))
         finally:
             await client.submit({"op": "set_status", "symbol": "ACME", "status": "trading"})

@@ -114,10 +114,10 @@ export function correctResult(venue, symbol, question) {
 /** @param {Venue} venue */
 function takeBack(venue) {
   return askWithDryRun(venue, {
-    title: "Take back a trade",
+    title: "Bust a trade",
     text: "The effect is that of the opposite trade, and the fees go back. The orders stay as they are. This cannot be undone.",
     fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION, ALLOW_DEBT],
-    yes: "Take back",
+    yes: "Bust",
     commands: (values) => [{ op: "correct_trade", ...values }],
     done: (values) => `Trade ${values.trade_id} was taken back`,
   });
@@ -232,7 +232,7 @@ export function adjustmentsPanel(venue) {
     empty: "Nothing was corrected, and no dividend was paid.",
   });
   table.node.classList.add("wordy");
-  const tools = [button("Take back a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
+  const tools = [button("Bust a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
   const more = element("p", { class: "note", hidden: true }, `These are the latest ${MOST_ROWS}. `, element("code", {}, "raftbook correct list"), " has all.");
   const refresh = async () => {
     const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&payments=true&limit=${MOST_ROWS}`);

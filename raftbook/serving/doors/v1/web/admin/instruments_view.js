@@ -1,4 +1,4 @@
-// The operator's first view: what needs a hand, the nodes, and all instruments.
+// The operator's first view: the alerts, the nodes, and all instruments.
 
 import { addQuestion, editQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
@@ -57,7 +57,7 @@ export function instrumentsView(venue) {
     ],
     key: ({ symbol, reason, detail }) => (symbol === undefined ? detail : `${symbol} ${reason}`),
     actions: ({ listing, reason }) => (listing ? bound(NEEDS[reason]?.actions ?? {}, listing) : {}),
-    empty: "Nothing needs a hand.",
+    empty: "No alerts.",
   });
   /** @type {Table<V1.Cluster["nodes"][number]>} */
   const nodes = new Table({
@@ -133,7 +133,7 @@ export function instrumentsView(venue) {
   needs.node.classList.add("needs");
   needs.show([], "Checking …");
   nodes.show([], "Checking …");
-  const panels = [panel("Needs a hand", [], needs.node), panel("Instruments", tools, table.node), panel("Nodes", [], nodes.node)];
+  const panels = [panel("Alerts", [], needs.node), panel("Instruments", tools, table.node), panel("Nodes", [], nodes.node)];
   return { panels: [element("div", { class: "overview" }, ...panels)], refresh, showHealth };
 }
 

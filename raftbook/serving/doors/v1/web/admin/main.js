@@ -85,7 +85,7 @@ async function load() {
   const isStopped = needs.some(({ reason }) => reason === "no_quorum" || reason === "no_leader");
   const problem = cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.";
   if (needs.length === 0) showConnection("live", nameOf(node), problem);
-  else showConnection(isStopped ? "unreachable" : "needy", `${nameOf(node)} · ${counted(needs.length, "need")}`, problem);
+  else showConnection(isStopped ? "unreachable" : "needy", `${nameOf(node)} · ${counted(needs.length, "alert")}`, problem);
 }
 
 /** @param {unknown} error */
