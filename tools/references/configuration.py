@@ -7,6 +7,7 @@ A comment applies to all fields up to the next empty line.
 from __future__ import annotations
 
 import ast
+import datetime as dt
 import inspect
 import itertools
 import json
@@ -147,7 +148,8 @@ def _type(hint: Any) -> str:
         return f"list of {_type(typing.get_args(hint)[0])}"
     if isinstance(hint, type) and issubclass(hint, Enum):
         return " or ".join(f'`"{member.value}"`' for member in hint)
-    return {str: "text", int: "integer", float: "number", bool: "`true` or `false`"}.get(hint, f"`{hint}`")
+    names = {str: "text", int: "integer", float: "number", bool: "`true` or `false`", dt.date: "date"}
+    return names.get(hint, f"`{hint}`")
 
 
 def _bounds(hint: Any) -> Iterator[str]:
