@@ -54,7 +54,6 @@ from raftbook.vocabulary import split_entry
 
 REMEDY_STEPS: Final = 150
 MAX_SEEDS: Final = 300
-MAX_WORDS: Final = 120
 
 PYSYNCOBJ: Final = "PySyncObj"
 """The remedy is for one of its faults; replication/PYSYNCOBJ.md has them."""
@@ -146,13 +145,11 @@ def _find_numbered(number: int) -> tuple[int | None, int, str]:
 
 def as_markdown(findings: Sequence[Finding]) -> str:
     """The table of DESIGN.md."""
-    lines = ["| without this remedy | against | seed | it shows |", "|---|---|---:|---|"]
+    lines = ["| without this remedy | against | seed |", "|---|---|---:|"]
     for finding in findings:
         remedy = finding.remedy
         seed = f"none of {finding.tried}" if finding.seed is None else finding.seed
-        words = finding.words.replace("|", "\\|")
-        words = words if len(words) <= MAX_WORDS else f"{words[:MAX_WORDS]}…"
-        lines.append(f"| {remedy.name} | {remedy.source} | {seed} | {words} |")
+        lines.append(f"| {remedy.name} | {remedy.source} | {seed} |")
     return "\n".join(lines) + "\n"
 
 
