@@ -1,27 +1,24 @@
-"""Sends single orders over a WebSocket in binary. This costs the client and the node much less than an HTTP request.
-
-The first order for a node goes over HTTP, whose connection is open already. If the next one follows within IDLE_S, it
-opens a line to that node. Whenever there is no line, orders go over HTTP: for a node of an older release, a gateway, or
-a proxy that passes no WebSocket. So does an order that the node refuses, and HTTP then gives the error.
-"""
+"""Sends commands over a WebSocket: all of a session, and the single orders of `submit`. It never repeats one."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from itertools import count
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
 from raftbook.client.transport.binary import order_bytes
-from raftbook.client.transport.http import HttpExchange, LostAnswerError
-from raftbook.client.transport.nodes import another_may_serve, may_have_been_taken
+from raftbook.client.transport.http import HttpExchange, LostAnswerError, lost_if_taken
+from raftbook.client.transport.nodes import another_may_serve
 from raftbook.client.transport.stream_connection import (
     StreamConnection,
     StreamEndedError,
     open_connection,
     problem_of_message,
 )
-from raftbook.errors import RaftbookError
+from raftbook.errors import ProblemError, RaftbookError
+from raftbook.formats.binary.requests import encode_request
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -33,142 +30,164 @@ OPENING_S: Final = 0.25
 _BLOCKED_S: Final = 0.05
 """After a longer pause between orders, the program may have kept the loop from seeing that the node has gone."""
 _NEVER: Final = float("inf")
+_T = TypeVar("_T")
 
-_Answer: TypeAlias = "asyncio.Future[dict[str, object] | str]"
-"""Its result is the node's answer, or a text that says why no answer came."""
+
+class Line(Generic[_T]):
+    """The commands on one connection. `answered` gets the tag of each once, with its report or its error."""
+
+    def __init__(self, connection: StreamConnection, answered: Callable[[_T, Report | RaftbookError], None]) -> None:
+        self.connection = connection
+        self.waiting: dict[int, _T] = {}
+        self.left: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        """Done, with the reason, when no more commands should be sent."""
+        self._answered = answered
+
+    async def send(self, commands: Iterable[tuple[int, _T, float, bytes | Mapping[str, object]]]) -> None:
+        """Sends them in order. Each has a request id, a tag, and how long the node waits for it."""
+        connection = self.connection
+        orders: list[bytes] = []
+        try:
+            for request_id, tag, wait_s, command in commands:
+                self.waiting[request_id] = tag
+                if isinstance(command, bytes):
+                    orders.append(encode_request(request_id, round(1000 * wait_s), command))
+                    continue
+                if orders:
+                    await connection.send_orders(orders)
+                    orders = []
+                await connection.send({**command, "request_id": request_id, "wait_s": round(wait_s, 3)})
+            if orders:
+                await connection.send_orders(orders)
+        except StreamEndedError as ended:
+            self.leave(str(ended))
+
+    async def read(self) -> None:
+        """Reads until the line is left and has all answers. Raises StreamEndedError or ProblemError if it fails."""
+        while self.waiting or not self.left.done():
+            message: dict[str, Any] = await self.connection.receive()
+            request_id = message.get("request_id")
+            if isinstance(request_id, int) and (tag := self.waiting.get(request_id)) is not None:
+                outcome = message.get("report")
+                if not isinstance(outcome, dict) or "status" not in outcome:
+                    error = message if message.get("type") == "error" else message.get("error")
+                    if not isinstance(error, dict):
+                        continue  # It is no answer, so the command stays in doubt.
+                    outcome = lost_if_taken(self.connection.url, problem_of_message(error))
+                del self.waiting[request_id]
+                self._answered(tag, cast("Report | RaftbookError", outcome))
+            elif message.get("type") == "server_shutdown":
+                self.leave(f"{self.connection.url} is shutting down")
+            elif message.get("type") == "error" and request_id is None:
+                raise problem_of_message(message)
+
+    def leave(self, reason: str) -> None:
+        if not self.left.done():
+            self.left.set_result(reason)
+
+    def end(self, reason: str) -> None:
+        """Gives up the answers that have not come."""
+        self.leave(reason)
+        waiting, self.waiting = self.waiting, {}
+        for tag in waiting.values():
+            self._answered(tag, LostAnswerError(f"{self.connection.url} did not answer ({reason})"))
 
 
 class OrderLines:
-    """At most one line to each node. Close them after `http`, so that no new one opens."""
+    """At most one binary line to each node. Close them after `http`, so that no new one opens.
+
+    An order on a line costs much less than an HTTP request. The first order for a node goes over HTTP, and a second one
+    within IDLE_S opens the line. There is none to a node of an older release, a gateway, or a proxy without WebSockets.
+    """
 
     def __init__(self, http: HttpExchange) -> None:
         self._http = http
-        self._lines: dict[str, _Line] = {}
+        self._lines: dict[str, _Keeper] = {}
+        self._ids = count(1)
         self._last_order_at: dict[str, float] = {}
 
     async def close(self) -> None:
-        if tasks := [line.task for line in self._lines.values() if line.task.cancel()]:
+        if tasks := [keeper.task for keeper in self._lines.values() if keeper.task.cancel()]:
             await asyncio.wait(tasks)
 
     async def submit(self, url: str, document: Mapping[str, object], wait_s: float, timeout_s: float) -> Report | None:
         """The report, or None if nothing was taken and the command must go over HTTP.
 
-        Raises ProblemError if another node may take it, or if it may have been taken. Raises LostAnswerError too.
+        Raises ProblemError if another node may take it, and LostAnswerError if it may have been taken.
         """
         command = order_bytes(document)
         if command is None or (line := await self._line_to(url)) is None:
             return None
-        clock = self._http.clock
-        sent_at_ns = clock.now_ns()
-        answer = await line.ask(command, wait_s, timeout_s)
-        if (report := cast("Report | None", answer.get("report"))) is not None:
-            if "timestamp" in report:
-                clock.executed(sent_at_ns, report["timestamp"])
-            return report
-        problem = problem_of_message(cast("dict[str, object]", answer["error"]))
-        if another_may_serve(problem) or may_have_been_taken(problem):
-            raise problem
-        return None
+        loop, sent_at_ns = asyncio.get_running_loop(), self._http.clock.now_ns()
+        # The timer stays if the caller gives up first. Else one with a short timeout would never leave a dead line.
+        order = _Order(loop.create_future(), loop.call_later(timeout_s, _give_up, line))
+        await line.send([(next(self._ids), order, wait_s, command)])
+        outcome = await order.outcome
+        if isinstance(outcome, ProblemError) and not another_may_serve(outcome):
+            return None  # HTTP gives the error in its own form, or waits for a busy node.
+        if isinstance(outcome, RaftbookError):
+            raise outcome
+        if "timestamp" in outcome:
+            self._http.clock.executed(sent_at_ns, outcome["timestamp"])
+        return outcome
 
-    async def _line_to(self, url: str) -> _Line | None:
+    async def _line_to(self, url: str) -> Line[_Order] | None:
         now = asyncio.get_running_loop().time()
         pause_s = now - self._last_order_at.get(url, -_NEVER)
         self._last_order_at[url] = now
         if pause_s > IDLE_S or self._http.is_closed:
             return None
-        line = self._lines.get(url)
-        if line is None or (line.task.done() and now > line.began_at + IDLE_S):
-            line = self._lines[url] = _Line(self._http, url)
-        if not line.opened.done():
-            await asyncio.wait((line.opened,), timeout=line.began_at + OPENING_S - now)
+        keeper = self._lines.get(url)
+        if keeper is None or (keeper.task.done() and now > keeper.began_at + IDLE_S):
+            opened = asyncio.get_running_loop().create_future()
+            task = asyncio.create_task(self._keep(url, opened), name="order line")
+            keeper = self._lines[url] = _Keeper(task, opened, now)
+        if not keeper.opened.done():
+            if (left_s := keeper.began_at + OPENING_S - now) > 0:
+                await asyncio.wait((keeper.opened, keeper.task), timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
         elif pause_s > _BLOCKED_S:
             await asyncio.sleep(0)  # The loop looks at its sockets after this turn,
             await asyncio.sleep(0)  # and has read them before the end of the next.
-        return line if line.is_open else None
+        line = keeper.opened.result() if keeper.opened.done() else None
+        return line if line is not None and line.connection.is_open and not line.left.done() else None
 
-
-class _Line:
-    """One WebSocket, and the task that opens it and reads its answers."""
-
-    def __init__(self, http: HttpExchange, url: str) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._url = url
-        self._connection: StreamConnection | None = None
-        self._is_leaving = False
-        self._waiting: dict[int, tuple[_Answer, asyncio.TimerHandle]] = {}
-        self._ids = count(1)
-        self.began_at = self._used_at = self._loop.time()
-        self.opened: asyncio.Future[None] = self._loop.create_future()
-        """Done when the line is open, or has failed to open."""
-        self._idle_timer = self._loop.call_later(IDLE_S, self._end_if_idle)
-        self.task = asyncio.create_task(self._run(http), name="order line")
-
-    @property
-    def is_open(self) -> bool:
-        return self._connection is not None and self._connection.is_open and not self._is_leaving
-
-    async def ask(self, command: bytes, wait_s: float, timeout_s: float) -> dict[str, object]:
-        """The node's answer. Raises LostAnswerError."""
-        assert self._connection is not None, "the line is open"
-        request_id = next(self._ids)
-        answer: _Answer = self._loop.create_future()
-        # The timer stays if the caller gives up first. Else one with a short timeout would never leave a dead line.
-        self._waiting[request_id] = answer, self._loop.call_later(timeout_s, self._give_up)
-        self._used_at = self._loop.time()
+    async def _keep(self, url: str, opened: asyncio.Future[Line[_Order]]) -> None:
+        line, reason = None, "the client was closed"
         try:
-            await self._connection.send_orders([(request_id, wait_s, command)])
-            result = await answer
-        except StreamEndedError as error:
-            result = str(error)
-        if isinstance(result, str):
-            raise LostAnswerError(f"{self._url} did not answer ({result})")
-        return result
-
-    def _give_up(self) -> None:
-        self._end("no answer in time")
-        assert self._connection is not None
-        self._connection.abort()
-
-    def _end_if_idle(self) -> None:
-        if self._waiting or self._loop.time() < self._used_at + IDLE_S:
-            self._idle_timer = self._loop.call_later(IDLE_S, self._end_if_idle)
-        else:
-            self._is_leaving = True
-            self.task.cancel()
-
-    async def _run(self, http: HttpExchange) -> None:
-        connection, reason = None, "the client was closed"
-        try:
-            connection = await open_connection(http, self._url, "json", wants_binary=True, pings=False)
-            if connection.is_binary:
-                self._connection = connection
-                self.opened.set_result(None)
-                await self._receive(connection)
+            line = Line(await open_connection(self._http, url, "json", wants_binary=True, pings=False), _Order.answer)
+            if line.connection.is_binary:
+                opened.set_result(line)
+                clock = asyncio.get_running_loop().time
+                while line.waiting or (not line.left.done() and clock() < self._last_order_at[url] + IDLE_S):
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(IDLE_S):
+                            await line.read()
         except RaftbookError as error:
             reason = str(error)
         finally:
-            self._end(reason)
-            if connection is not None:
-                await connection.close()
+            if line is not None:
+                line.end(reason)
+                await line.connection.close()
 
-    async def _receive(self, connection: StreamConnection) -> None:
-        while True:
-            message = await connection.receive()
-            if (request_id := message.get("request_id")) in self._waiting:
-                self._answer(request_id, message)
-            elif message.get("type") == "server_shutdown":
-                self._is_leaving = True
 
-    def _end(self, reason: str) -> None:
-        self._is_leaving = True
-        self._idle_timer.cancel()
-        if not self.opened.done():
-            self.opened.set_result(None)
-        for request_id in list(self._waiting):
-            self._answer(request_id, reason)
+class _Keeper(NamedTuple):
+    """The task that opens a line and reads its answers."""
 
-    def _answer(self, request_id: int, result: dict[str, object] | str) -> None:
-        answer, timer = self._waiting.pop(request_id)
-        timer.cancel()
-        if not answer.done():
-            answer.set_result(result)
+    task: asyncio.Task[None]
+    opened: asyncio.Future[Line[_Order]]
+    began_at: float
+
+
+class _Order(NamedTuple):
+    outcome: asyncio.Future[Report | RaftbookError]
+    timer: asyncio.TimerHandle
+
+    def answer(self, outcome: Report | RaftbookError) -> None:
+        self.timer.cancel()
+        if not self.outcome.done():
+            self.outcome.set_result(outcome)
+
+
+def _give_up(line: Line[_Order]) -> None:
+    line.end("no answer in time")
+    line.connection.abort()

@@ -15,10 +15,12 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
+from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, Final, Self, cast
+from typing import TYPE_CHECKING, Final, Self
 
 from raftbook.client.arguments import CommandLike, as_document
+from raftbook.client.order_lines import Line
 from raftbook.client.pending import PendingCommands
 from raftbook.client.submitting import (
     ATTEMPT_WAIT_S,
@@ -28,16 +30,11 @@ from raftbook.client.submitting import (
     may_be_repeated,
     with_not_after,
 )
+from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.loops import Home
-from raftbook.client.transport.nodes import asked_pause_s, may_have_been_taken, may_serve_later
-from raftbook.client.transport.stream_connection import (
-    StreamConnection,
-    StreamEndedError,
-    Streams,
-    pause,
-    problem_of_message,
-)
-from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.client.transport.nodes import asked_pause_s, is_wrong_cluster, may_serve_later
+from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams, pause
+from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -51,33 +48,22 @@ LEAVE_S: Final = 1.0
 MAX_WAIT_S: Final = 60.0
 
 
+@dataclass(slots=True, eq=False)
 class _Command:
-    """One command, until its future is done. `was_sent` is about the open connection."""
+    """One command, until its future is done."""
 
-    __slots__ = ("attempts", "deadline", "document", "future", "number", "was_sent")
-
-    def __init__(
-        self, number: int, document: Mapping[str, object], future: asyncio.Future[Report], deadline: float
-    ) -> None:
-        self.number = number
-        self.document = document
-        self.future = future
-        self.deadline = deadline
-        self.was_sent = False
-        self.attempts: Delivery | None = None
-        """Most commands get a definite report at once, and never need it."""
+    number: int
+    document: Mapping[str, object]
+    future: asyncio.Future[Report]
+    deadline: float
+    attempts: Delivery | None = None
+    """Most commands get a definite report at once, and never need it."""
 
     @property
     def delivery(self) -> Delivery:
         if self.attempts is None:
             self.attempts = Delivery([self.document])
         return self.attempts
-
-    def request(self, left_s: float) -> tuple[int, float, Mapping[str, object]]:
-        """For `send_commands`. The node gets less time if the command may be sent to another one."""
-        document = self.document
-        longest_s = ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S
-        return self.number, min(longest_s, max(0.0, left_s)), document
 
 
 class _Search:
@@ -95,7 +81,11 @@ class _Search:
 
 
 class Session:
-    """Order entry over one WebSocket, open inside `async with`. Leaving it waits for all outstanding answers."""
+    """Order entry over one WebSocket, open inside `async with`. Leaving it waits for all outstanding answers.
+
+    After an error in the block it does not wait: commands that may have been taken end with OutcomeUnknownError, and
+    the other futures are canceled. Cancellation and Ctrl-C cancel all futures, which takes back no command.
+    """
 
     url: str | None
     """The URL of the node, None while there is no connection."""
@@ -126,7 +116,7 @@ class Session:
         self._streams = streams
         self._max_outstanding = max_outstanding
         self._cancel_on_disconnect = cancel_on_disconnect
-        self._unanswered: dict[int, _Command] = {}
+        self._unanswered: dict[asyncio.Future[Report], _Command] = {}
         self._unsent: deque[_Command] = deque()
         self._last_number = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -135,7 +125,8 @@ class Session:
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
         self._has_room.set()
-        self._is_leaving = False
+        self._line: Line[_Command]
+        """The current line, or the last one."""
         self._problem = "it is not open"
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
@@ -152,7 +143,8 @@ class Session:
                 raise UnreachableError(str(error)) from error
             self._staying = staying.pop_all()
         self.url, self._home, self._is_closed = connection.url, connection.home, False
-        self._task = asyncio.create_task(self._run(connection), name="order entry")
+        self._line = Line(connection, self._answered)
+        self._task = asyncio.create_task(self._run(), name="order entry")
         return self
 
     async def __aexit__(self, kind: object, *_: object) -> None:
@@ -177,8 +169,11 @@ class Session:
         await asyncio.wait(tasks)
         self._set_timer(inf)
         for command in list(self._unanswered.values()):
-            command.future.cancel()
-            self._forget(command)
+            may_be_taken = self._is_in_doubt(command) or not command.delivery.undecided
+            if may_be_taken and isinstance(kind, type) and issubclass(kind, Exception):
+                self._give_up(command, UnreachableError(f"the session was left with {kind.__name__}"))
+            command.future.cancel()  # It also keeps asyncio from logging an error that nobody asks for.
+            self._forget(command.future)
         fault = None if self._task.cancelled() else self._task.exception()
         if fault is not None and kind is not OutcomeUnknownError:  # That error names the fault, and must not be hidden.
             raise fault
@@ -201,7 +196,7 @@ class Session:
         """Returns when every command sent so far has an answer or has timed out."""
         if self._unanswered:
             self._check_home()
-            await asyncio.wait([command.future for command in self._unanswered.values()])
+            await asyncio.wait(list(self._unanswered))
 
     async def submit(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> Report:
         """Sends one command and returns its definite report. Waits first if too many commands have no answer.
@@ -245,31 +240,33 @@ class Session:
         entry = _Command(self._last_number, document, loop.create_future(), loop.time() + float(wait_s))
         if entry.deadline < self._expires_at:
             self._set_timer(entry.deadline)
-        entry.future.add_done_callback(lambda _: self._forget(entry))
-        self._unanswered[entry.number] = entry
+        entry.future.add_done_callback(self._forget)
+        self._unanswered[entry.future] = entry
         self._unsent.append(entry)
         self._has_work.set()
         return entry.future
 
     # ---------------------------------------------------------------- the connection
 
-    async def _run(self, connection: StreamConnection) -> None:
+    async def _run(self) -> None:
         """Keeps a connection until the session or the client is closed, or every node refuses this client.
 
         In the end every command has an answer or an error, and new commands are refused.
         """
         try:
             while True:
+                connection = self._line.connection
                 try:
-                    await self._converse(connection)
+                    await self._converse(self._line)
                 finally:
                     self.url = None
                     await connection.close()
                 self._streams.nodes.move_on(connection.url)
-                self._send_again()
+                self._line.end(self._problem)
+                self._unsent = deque(command for command in self._unanswered.values() if command.delivery.to_send)
                 self._streams.http.streams.add(search := _Search(self._end))
                 try:
-                    connection = await self._reconnect()
+                    self._line = Line(await self._reconnect(), self._answered)
                 finally:
                     self._streams.http.streams.discard(search)
                 self.reconnections += 1
@@ -307,16 +304,14 @@ class Session:
             attempts += 1
             await pause(attempts, at_least_s=asked_s)
 
-    async def _converse(self, connection: StreamConnection) -> None:
-        """Sends and receives until the connection breaks or the node shuts down."""
-        self.url = connection.url
-        self._is_leaving = False
-        self._has_work.set()
-        sending = asyncio.create_task(self._send(connection))
-        receiving = asyncio.create_task(self._receive(connection))
+    async def _converse(self, line: Line[_Command]) -> None:
+        """Sends and receives until the connection breaks or the session leaves the node."""
+        self.url = line.connection.url
+        sending, receiving = asyncio.create_task(self._send(line)), asyncio.create_task(line.read())
         try:
-            await asyncio.wait((sending, receiving), return_when=asyncio.FIRST_COMPLETED)
-            if self._is_leaving and not receiving.done():
+            await asyncio.wait((sending, receiving, line.left), return_when=asyncio.FIRST_COMPLETED)
+            if line.left.done():
+                self._problem = line.left.result()
                 await asyncio.wait((receiving,), timeout=LEAVE_S)
         finally:
             sending.cancel()
@@ -328,80 +323,67 @@ class Session:
             elif isinstance(result, Exception):
                 raise result
 
-    async def _send(self, connection: StreamConnection) -> None:
+    async def _send(self, line: Line[_Command]) -> None:
+        """It first waits for the commands that the client has left at other nodes, and leaves one that cannot tell."""
         if self._cancel_on_disconnect is not None:
-            await connection.send({"op": "cancel_on_disconnect", "account": self._cancel_on_disconnect})
-        while not self._is_leaving:
-            await self._follow_pending(connection.url)
-            await connection.send_commands(self._take_unsent())
-            self._has_work.clear()
-            if not self._unsent and not self._is_leaving:
-                await self._has_work.wait()
-
-    async def _follow_pending(self, url: str) -> None:
-        """Waits for the commands that the client has left at other nodes. Leaves a node that cannot tell."""
+            await line.connection.send({"op": "cancel_on_disconnect", "account": self._cancel_on_disconnect})
         try:
-            while not (self._is_leaving or await self._pending.wait_at(url, ATTEMPT_WAIT_S)):
-                self._problem = "earlier commands of this client are still pending at another node"
+            while not line.left.done():
+                if await self._pending.wait_at(line.connection.url, ATTEMPT_WAIT_S):
+                    self._has_work.clear()
+                    await line.send(self._take_unsent(line))
+                    await self._has_work.wait()
+                else:
+                    self._problem = "earlier commands of this client are still pending at another node"
         except (UnreachableError, ProblemError) as error:
             if not may_serve_later(error):
                 raise
-            self._leave(str(error))
+            line.leave(str(error))
 
-    def _take_unsent(self) -> Iterator[tuple[int, float, Mapping[str, object]]]:
-        clock = asyncio.get_running_loop().time
-        while self._unsent and not self._is_leaving:
+    def _take_unsent(self, line: Line[_Command]) -> Iterator[tuple[int, _Command, float, bytes | Mapping[str, object]]]:
+        """The node gets less time for a command that may be sent to another one."""
+        clock, is_binary = asyncio.get_running_loop().time, line.connection.is_binary
+        while self._unsent and not line.left.done():
             command = self._unsent.popleft()
             if not command.future.done():
-                command.was_sent = True
-                yield command.request(command.deadline - clock())
-
-    async def _receive(self, connection: StreamConnection) -> None:
-        """Receives until the session leaves the node and has all its answers."""
-        while not (self._is_leaving and not any(command.was_sent for command in self._unanswered.values())):
-            message = await connection.receive()
-            if message.get("type") == "server_shutdown":
-                self._leave(f"{connection.url} is shutting down")
-                continue
-            number = message.get("request_id")
-            command = self._unanswered.get(number) if isinstance(number, int) else None
-            if message.get("type") == "error":
-                if command is None:
-                    raise problem_of_message(message)
-                self._refused(command, problem_of_message(message))  # The node could not read it as a command.
-            elif command is not None and isinstance(message.get("report"), dict):
-                self._reported(command, cast("Report", message["report"]))
-            elif command is not None and isinstance(message.get("error"), dict):
-                self._refused(command, problem_of_message(cast("dict[str, object]", message["error"])))
-
-    def _leave(self, reason: str) -> None:
-        self._problem = reason
-        self._is_leaving = True
-        self._has_work.set()
+                document = command.document
+                wait_s = min(ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S, command.deadline - clock())
+                yield command.number, command, max(0.0, wait_s), (is_binary and order_bytes(document)) or document
 
     # ---------------------------------------------------------------- answers
 
-    def _reported(self, command: _Command, report: Report) -> None:
+    def _answered(self, command: _Command, outcome: Report | RaftbookError) -> None:
+        if not isinstance(outcome, dict):
+            command.delivery.in_flight = (0,)
+            may_go_on = command.delivery.failed(outcome) and not is_wrong_cluster(outcome)
+            if isinstance(outcome, ProblemError) and outcome.status == 429:
+                asyncio.get_running_loop().call_later(outcome.retry_after_s or 0.1, self._retry, command, self._line)
+            elif may_go_on and command.delivery.to_send:
+                self._line.leave(str(outcome))
+            else:
+                self._give_up(command, outcome)
+            return
         # The report is kept first, so that no later failure makes the command look unsent.
-        if command.attempts is None and is_definite(report) and not command.future.done():
-            command.future.set_result(report)
+        future = command.future
+        if command.attempts is None and is_definite(outcome) and not future.done():
+            future.remove_done_callback(self._forget)  # A call through the loop costs much more.
+            future.set_result(outcome)
+            self._forget(future)
         else:
-            command.delivery.answered([0], [report])
-        command.was_sent = False
-        self._streams.http.clock.has_passed(report.get("timestamp", 0))
-        self._streams.nodes.heard(report.get("log_index") or 0)
+            command.delivery.answered([0], [outcome])
+        self._streams.http.clock.has_passed(outcome.get("timestamp", 0))
+        self._streams.nodes.heard(outcome.get("log_index") or 0)
         if self._on_report is not None:
-            self._on_report(report)
-        if command.future.done():
+            self._on_report(outcome)
+        if future.done():
             return  # Answered, canceled or timed out in this turn of the loop.
-        if is_definite(report) and command.delivery.earlier_copies():
+        if command.delivery.earlier_copies():
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
-        elif is_definite(report):
-            command.future.set_result(report)
-        elif command.delivery.to_send:
-            # The node may be cut off from the others.
-            self._leave(f"{self.url} did not execute a command in {ATTEMPT_WAIT_S:g} s")
+        elif is_definite(outcome):
+            future.set_result(outcome)
+        elif command.delivery.to_send:  # The node may be cut off from the others.
+            self._line.leave(f"{self.url} did not execute a command in {ATTEMPT_WAIT_S:g} s")
         else:
             self._give_up(command, UnreachableError("it was not executed in time"))
 
@@ -410,38 +392,10 @@ class Session:
         if not command.future.done():
             command.future.set_result(command.delivery.reports()[0])
 
-    def _refused(self, command: _Command, problem: ProblemError) -> None:
-        command.was_sent = False
-        if problem.status == 429:
-            loop = asyncio.get_running_loop()
-            loop.call_later(problem.retry_after_s or 0.1, self._send_later, command)
-        elif may_serve_later(problem):
-            self._leave(str(problem))
-        elif may_have_been_taken(problem):
-            command.delivery.lost([0])
-            if command.delivery.to_send:
-                self._leave(str(problem))
-            else:
-                self._give_up(command, problem)
-        else:
-            self._give_up(command, problem)
-
-    def _send_later(self, command: _Command) -> None:
-        if not command.future.done() and not command.was_sent and command not in self._unsent:
+    def _retry(self, command: _Command, line: Line[_Command]) -> None:
+        if not line.left.done():  # Otherwise the next line sends it.
             self._unsent.append(command)
             self._has_work.set()
-
-    def _send_again(self) -> None:
-        """After a lost connection: queues the unanswered commands that may be repeated, and fails the others."""
-        self._unsent.clear()
-        for command in list(self._unanswered.values()):
-            if command.was_sent:
-                command.was_sent = False
-                command.delivery.lost([0])
-            if command.delivery.to_send:
-                self._unsent.append(command)
-            else:
-                self._give_up(command, UnreachableError(self._problem))
 
     def _set_timer(self, deadline: float) -> None:
         if self._timer is not None:
@@ -453,25 +407,29 @@ class Session:
         now, commands = max(self._expires_at, asyncio.get_running_loop().time()), self._unanswered.values()
         for command in commands:
             if command.deadline <= now:
-                late = "no answer in time" if command.was_sent else f"it could not be sent in time: {self._problem}"
+                was_sent = command.number in self._line.waiting
+                late = "no answer in time" if was_sent else f"it could not be sent in time: {self._problem}"
                 self._give_up(command, UnreachableError(late))
         self._set_timer(min((command.deadline for command in commands if command.deadline > now), default=inf))
+
+    def _is_in_doubt(self, command: _Command) -> bool:
+        return command.number in self._line.waiting or command.delivery.is_in_doubt
 
     def _give_up(self, command: _Command, error: Exception) -> None:
         if command.future.done():
             return
-        if not command.delivery.undecided:  # Only the report of an earlier copy is missing.
-            command.future.set_result(command.delivery.reports()[0])
-            return
-        if command.was_sent:
+        if self._is_in_doubt(command):
+            self._doubt()
             command.delivery.lost([0])
-        if command.delivery.is_in_doubt:
-            self._doubt()
-            error = command.delivery.outcome_unknown(str(error))
-        command.future.set_exception(error)
+        if (failure := command.delivery.failure(error)) is None:
+            command.future.set_result(command.delivery.reports()[0])
+        else:
+            command.future.set_exception(failure)
 
-    def _forget(self, command: _Command) -> None:
-        if command.future.cancelled() and (command.was_sent or command.delivery.is_in_doubt):
-            self._doubt()
-        self._unanswered.pop(command.number, None)
-        self._has_room.set()
+    def _forget(self, future: asyncio.Future[Report]) -> None:
+        if (command := self._unanswered.pop(future, None)) is not None:
+            if future.cancelled() and self._is_in_doubt(command):
+                self._doubt()
+            self._line.waiting.pop(command.number, None)
+        if not self._has_room.is_set():
+            future.get_loop().call_soon(self._has_room.set)  # After the owners of the answers have had their turn.

@@ -37,15 +37,16 @@ from raftbook.client.order_lines import OrderLines
 from raftbook.client.pending import Pending, PendingCommands, would_overtake
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
-from raftbook.client.transport.http import HttpExchange, LostAnswerError, cause_of, is_cancellation, leaves_doubt
-from raftbook.client.transport.loops import PerLoop
-from raftbook.client.transport.nodes import (
-    Nodes,
-    another_may_serve,
-    failure_of_all,
-    is_wrong_cluster,
-    may_have_been_taken,
+from raftbook.client.transport.http import (
+    HttpExchange,
+    LostAnswerError,
+    cause_of,
+    is_cancellation,
+    leaves_doubt,
+    lost_if_taken,
 )
+from raftbook.client.transport.loops import PerLoop
+from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_wrong_cluster
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.json import value_of_field
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
@@ -141,10 +142,8 @@ class Submitting:
         except BaseException as error:
             if is_cancellation(error) or isinstance(error, OutcomeUnknownError):
                 raise
-            if delivery.is_in_doubt:
-                raise delivery.outcome_unknown(cause_of(error)) from error
-            if delivery.undecided:
-                raise
+            if (failure := delivery.failure(error)) is not None:
+                raise failure from failure.__cause__
         return delivery.reports()
 
     async def _deliver(self, delivery: Delivery, documents: Sequence[Mapping[str, object]], wait_s: float) -> None:
@@ -161,13 +160,12 @@ class Submitting:
                     break
                 refusals.clear()
                 cause, has_answer = late, True
-            except LostAnswerError as error:
-                cause = str(error)
-            except (UnreachableError, ProblemError) as error:
-                if not another_may_serve(error):
+            except BaseException as error:
+                if not delivery.failed(error):
                     raise
-                refusals.append(error)
-                if not has_answer or len(refusals) >= len(self._nodes):
+                if isinstance(error, UnreachableError | ProblemError):
+                    refusals.append(error)
+                if isinstance(error, LostAnswerError) or not has_answer or len(refusals) >= len(self._nodes):
                     cause = str(error)
             if not delivery.undecided:
                 break
@@ -204,14 +202,9 @@ class Submitting:
                 if "valid_for_s" not in given[position]:  # The wait must not use up the default time limit.
                     delivery.documents[position] = with_not_after(given[position], self._http.clock.now_ns())
         documents = [delivery.documents[position] for position in positions]
-        try:
-            answer_s = min(self._timeout_s, ANSWER_S)
-            reports = await self._post(url, documents, wait_s, self._timeout_s, answer_s)
-            delivery.answered(positions, reports)
-        except BaseException as error:
-            if leaves_doubt(error):
-                delivery.lost(positions)
-            raise
+        delivery.in_flight = positions
+        answer_s = min(self._timeout_s, ANSWER_S)
+        delivery.answered(positions, await self._post(url, documents, wait_s, self._timeout_s, answer_s))
         return True
 
     async def _follow(self, url: str, delivery: Delivery, pending: Report, wait_s: float) -> None:
@@ -252,9 +245,7 @@ class Submitting:
                 busy_timeout_s=busy_timeout_s,
             )
         except ProblemError as problem:
-            if may_have_been_taken(problem):
-                raise LostAnswerError(f"{url} answered {problem.code}: {problem}") from problem
-            raise
+            raise lost_if_taken(url, problem) from problem.__cause__
         self._nodes.heard(answer.log_index)
         return _reports(answer, len(documents))
 
@@ -329,12 +320,16 @@ def _submission(report: Report) -> tuple[str, int]:
 
 
 class Delivery:
-    """A batch of commands in order, and which of them have an answer. Positions are indexes of `documents`. Pure."""
+    """Decides what is sent again and what the caller is told, for a batch or for one command of a session. Pure.
 
-    __slots__ = ("_copies", "_in_doubt", "_pending", "_reports", "documents")
+    Positions are indexes of `documents`. The sender sets `in_flight`, and then calls `answered` or `failed`.
+    """
+
+    __slots__ = ("_copies", "_in_doubt", "_pending", "_reports", "documents", "in_flight")
 
     def __init__(self, documents: Sequence[Mapping[str, object]]) -> None:
         self.documents = list(documents)
+        self.in_flight: Sequence[int] = ()
         self._reports: list[Report | None] = [None] * len(documents)
         self._in_doubt: set[int] = set()
         self._pending: dict[int, Report] = {}
@@ -380,6 +375,22 @@ class Delivery:
                 self._in_doubt.add(position)
                 self._pending[position] = report
                 self._copies[_submission(report)] = position
+        self.in_flight = ()
+
+    def failed(self, error: BaseException) -> bool:
+        """Takes the error that has ended an attempt. Returns whether to go on at another node."""
+        if leaves_doubt(error):
+            self.lost(self.in_flight)
+        self.in_flight = ()
+        return isinstance(error, LostAnswerError) or (isinstance(error, RaftbookError) and another_may_serve(error))
+
+    def failure(self, error: BaseException) -> BaseException | None:
+        """The caller's error if the delivery ends with this one. None if all reports are definite in spite of it."""
+        if not self.is_in_doubt:
+            return error if self.undecided else None
+        unknown = self.outcome_unknown(cause_of(error))
+        unknown.__cause__ = error
+        return unknown
 
     def followed(self, report: Report) -> None:
         """Takes a later report of a pending command."""

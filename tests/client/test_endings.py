@@ -30,6 +30,7 @@ class Connection:
     """Says what is put into `incoming`; an exception there is raised."""
 
     home = None
+    is_binary = False
 
     def __init__(self, *messages):
         self.url = "http://n1"
@@ -42,10 +43,6 @@ class Connection:
     async def send(self, document):
         self.sent.append(document)
         self.has_sent.set()
-
-    async def send_commands(self, commands):
-        for request_id, _, document in commands:
-            await self.send({**document, "request_id": request_id})
 
     async def receive(self):
         message = await self.incoming.get()
@@ -145,6 +142,16 @@ async def test_a_session_waits_where_it_is_told_that_it_asks_too_often():
     limited = ProblemError(429, "rate_limited", "slower", retry_after_s=0.01)
     async with Session(ScriptedStreams(first, limited, second)) as session:
         assert (await session.send({"op": "new", "client_order_id": "a"}))["status"] == "accepted"
+
+
+async def test_a_command_that_a_busy_node_refused_is_sent_once_after_a_lost_connection():
+    busy = {"request_id": 1, "error": {"code": "busy", "detail": "later"}}
+    first, second = Connection(busy, StreamEndedError("gone")), Connection()
+    async with Session(ScriptedStreams(first, second)) as session:
+        session.send({"op": "cancel_all", "account": "alice"})
+        await asyncio.sleep(1)
+        second.incoming.put_nowait(report(1))
+    assert (len(first.sent), len(second.sent)) == (1, 1)
 
 
 async def test_a_session_whose_client_is_closed_ends():

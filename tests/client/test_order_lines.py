@@ -126,13 +126,13 @@ async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_i
 
 
 async def test_a_node_that_falls_silent_is_left(trader, nodes):
-    trader._lines.get()._lines[nodes.first]._connection._websocket.transport.pause_reading()
+    trader._lines.get()._lines[nodes.first].opened.result().connection._websocket.transport.pause_reading()
     assert (await trader.submit(new("a1")))["duplicate"] is True
     assert trader.url == nodes.second
 
 
 async def test_a_silent_line_is_left_also_by_a_caller_that_never_waits_long(trader, nodes):
-    trader._lines.get()._lines[nodes.first]._connection._websocket.transport.pause_reading()
+    trader._lines.get()._lines[nodes.first].opened.result().connection._websocket.transport.pause_reading()
     answered = 0
     for order in numbered(8):
         with contextlib.suppress(TimeoutError):

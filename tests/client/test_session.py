@@ -166,14 +166,24 @@ async def test_leaving_waits_for_all_answers(client, nodes):
     assert [answer.result()["status"] for answer in answers] == ["accepted"] * 10
 
 
-async def test_leaving_with_an_error_waits_for_nothing(client, nodes):
+@pytest.mark.parametrize("kind", [RuntimeError, asyncio.CancelledError, KeyboardInterrupt])
+async def test_leaving_with_an_error_waits_for_nothing(client, nodes, kind):
     nodes.service.stall()
-    entry = client.session()
-    await entry.__aenter__()
+    entry = await client.session().__aenter__()
+    sent = entry.send(new("b1"))
+    await nodes.service.has_taken(2)
+    await entry.__aexit__(kind, kind("mine"), None)
+    if kind is RuntimeError:
+        assert (type(sent.exception()), sent.exception().client_order_ids) == (OutcomeUnknownError, ("b1",))
+    else:
+        assert sent.cancelled()
+
+
+async def test_leaving_with_an_error_cancels_what_was_not_sent(client, nodes):
+    entry = await client.session().__aenter__()
     answer = entry.send(new("b1"))
-    error = RuntimeError("mine")
-    await entry.__aexit__(RuntimeError, error, None)
-    assert answer.cancelled()
+    await entry.__aexit__(RuntimeError, RuntimeError("mine"), None)
+    assert (answer.cancelled(), await client.orders()) == (True, [])
 
 
 async def test_where_no_node_answers_a_session_does_not_open(client, nodes):

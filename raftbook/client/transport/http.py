@@ -58,6 +58,11 @@ def is_cancellation(error: BaseException) -> bool:
     return not isinstance(error, Exception) and error.args != (GIVE_UP,)
 
 
+def lost_if_taken(url: str, problem: ProblemError) -> ProblemError | LostAnswerError:
+    """An error that leaves open whether commands were taken counts as a lost answer."""
+    return LostAnswerError(f"{url} answered {problem.code}: {problem}") if may_have_been_taken(problem) else problem
+
+
 def leaves_doubt(error: BaseException) -> bool:
     """Whether a request that has ended with this exception may have been taken."""
     if isinstance(error, ProblemError):

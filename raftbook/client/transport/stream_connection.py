@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast
 from urllib.parse import urlsplit
 
@@ -14,14 +14,14 @@ import msgspec
 
 from raftbook.basics.dialling import closed_on_error
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
-from raftbook.client.transport.binary import AnswerReader, order_bytes, speaks_binary
+from raftbook.client.transport.binary import AnswerReader, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
-from raftbook.formats.binary.requests import encode_request, messages_of
+from raftbook.formats.binary.requests import messages_of
 from raftbook.security.signing import STREAM_TARGET
 
 if TYPE_CHECKING:
@@ -81,23 +81,8 @@ class StreamConnection:
         """Sends one message. Raises StreamEndedError; the message may have arrived even then."""
         await self._send(_encoded(document, self._encoding), is_text=self._encoding == "json")
 
-    async def send_commands(self, commands: Iterable[tuple[int, float, Mapping[str, object]]]) -> None:
-        """Sends them in order. Each has its request id, and how long the node waits for it. Raises like `send`."""
-        orders: list[tuple[int, float, bytes]] = []
-        for request_id, wait_s, document in commands:
-            order = order_bytes(document) if self.is_binary else None
-            if order is not None:
-                orders.append((request_id, wait_s, order))
-                continue
-            if orders:
-                await self.send_orders(orders)
-                orders = []
-            await self.send({**document, "request_id": request_id, "wait_s": round(wait_s, 3)})
-        await self.send_orders(orders)
-
-    async def send_orders(self, orders: Iterable[tuple[int, float, bytes]]) -> None:
-        """Like `send_commands`, for orders in the bytes of the log."""
-        requests = [encode_request(request_id, round(1000 * wait_s), order) for request_id, wait_s, order in orders]
+    async def send_orders(self, requests: list[bytes]) -> None:
+        """Sends binary requests in as few messages as possible. Raises like `send`."""
         for message in messages_of(requests):
             await self._send(message, is_text=False)
 
