@@ -17,6 +17,7 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     submitting.py       submits commands to one node after another, until each has a definite answer
     pipelining.py       submits any number of commands in order, without waiting for each answer
     session.py          order entry over a WebSocket
+    order_lines.py      sends commands over a WebSocket, for sessions and single orders
     feed.py             a feed that survives the failure of its node
     local_book.py       an order book built from a feed
     verification.py     checks that all nodes hold the same state

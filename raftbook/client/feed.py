@@ -76,6 +76,8 @@ class Feed:
         self._lacked_cluster_id = False
         """The client knew no id of its cluster when the last connection was opened."""
         self._is_closed = False
+        self._checks_loop = True
+        """False if only a task of the feed's own loop reads it. In Python 3.11, each check is a system call."""
         self._losses = 0
         """Lost connections in a row, without a message or STEADY_S between them."""
         self._lost_at = 0.0
@@ -134,7 +136,7 @@ class Feed:
             connection = self._connection or await self._connect()
             if connection is None:
                 continue
-            if connection.home is not None:
+            if self._checks_loop and connection.home is not None:
                 connection.home.check("feed")
             try:
                 message = await connection.receive()
@@ -144,6 +146,9 @@ class Feed:
                     await self._hear(str(message.get("type")), message, connection)
                     continue
                 verdict = self._continuity.judge(message)
+                if verdict is _NEXT:
+                    self._losses = 0
+                    return cast("FeedMessage", message)
                 if verdict is Verdict.GAP:
                     self.start_again()
                     await self._subscribe(connection)
@@ -160,8 +165,6 @@ class Feed:
                 await self._lose(str(problem), connection.url if another_may_serve(problem) else None)
                 continue
             self._losses = 0
-            if verdict is Verdict.NEXT:
-                return cast("FeedMessage", message)
 
     async def _hear(self, kind: str, message: Mapping[str, object], connection: StreamConnection) -> None:
         if kind == "server_shutdown":
@@ -279,6 +282,9 @@ class Verdict(Enum):
     """A message before it is missing."""
 
 
+_NEXT: Final = Verdict.NEXT  # Looking up a member is slow.
+
+
 class Continuity:
     """Checks that no message of a feed is missing. `position` is where to resume; None if a snapshot is needed.
 
@@ -309,26 +315,19 @@ class Continuity:
             if self._channel == "trades":
                 trades = cast("FeedMessage", message).get("trades", [])
                 self._last_trade_id = trades[-1]["trade_id"] if trades else 0
-            return Verdict.NEXT
+            return _NEXT
         if self.position is None or sequence <= self.position:
             return Verdict.KNOWN
-        if not self._follows(message, sequence):
-            return Verdict.GAP
-        self.position = sequence
-        return Verdict.NEXT
-
-    def _follows(self, message: Mapping[str, object], sequence: int) -> bool:
         if self._channel == "trades":
-            previous = self._last_trade_id
-            follows = previous is None or message.get("previous_trade_id", 0) == previous
-            if follows:
-                self._last_trade_id = _integer(message, "trade_id")
-            return follows
-        if self._channel == "orders":
-            return True
-        first = _integer(message, "first_sequence") if "first_sequence" in message else sequence
-        assert self.position is not None
-        return first == self.position + 1
+            if self._last_trade_id is not None and message.get("previous_trade_id", 0) != self._last_trade_id:
+                return Verdict.GAP
+            self._last_trade_id = _integer(message, "trade_id")
+        elif self._channel != "orders":
+            first = _integer(message, "first_sequence") if "first_sequence" in message else sequence
+            if first != self.position + 1:
+                return Verdict.GAP
+        self.position = sequence
+        return _NEXT
 
 
 def _integer(message: Mapping[str, object], name: str) -> int:

@@ -271,6 +271,7 @@ class LiveBook(LocalBook):
             await self.changed()
 
     async def _follow(self) -> None:
+        self._feed._checks_loop = False  # noqa: SLF001 (not for users)
         async for message in self._feed:
             try:
                 self.apply(message)
@@ -278,7 +279,8 @@ class LiveBook(LocalBook):
                 # A message does not fit the book; start again from a snapshot.
                 await self._feed.resubscribe()
                 continue
-            self._tell()
+            if self._waiters:
+                self._tell()
 
     def _tell(self, *, has_changed: bool = True) -> None:
         for waiter in self._waiters:

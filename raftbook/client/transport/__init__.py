@@ -7,5 +7,6 @@ reasons.py              explains why a connection failed
 loops.py                keeps the connections of each event loop and process apart
 http.py                 requests to one node, and reads from any that answers
 leader.py               finds the leader among the user's URLs, and moves there
+websocket.py            cuts the messages out of what a WebSocket reads
 stream_connection.py    one WebSocket to one node
 """

@@ -25,9 +25,10 @@ from raftbook.formats.binary.requests import messages_of
 from raftbook.security.signing import STREAM_TARGET
 
 if TYPE_CHECKING:
-    from websockets.asyncio.client import ClientConnection
     from websockets.exceptions import ConnectionClosed
-    from websockets.typing import Data, Subprotocol
+    from websockets.typing import Subprotocol
+
+    from raftbook.client.transport.websocket import WebSocket
 
 
 Encoding: TypeAlias = Literal["json", "cbor"]
@@ -36,8 +37,6 @@ FELL_BEHIND: Final = 4008
 OPEN_TIMEOUT_S: Final = 3.0
 PING_INTERVAL_S: Final = 5.0
 """A dead connection is detected after at most twice this time."""
-MAX_MESSAGE_BYTES: Final = 64 << 20
-"""Far more than a book of a million orders needs."""
 CLOSE_TIMEOUT_S: Final = 1.0
 
 
@@ -57,7 +56,7 @@ class StreamConnection:
     home: Home | None = None
     """Where its socket works. None without a socket."""
 
-    def __init__(self, url: str, websocket: ClientConnection, encoding: Encoding, http: HttpExchange) -> None:
+    def __init__(self, url: str, websocket: WebSocket, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
 
         assert websocket.response is not None, "the handshake is done"
@@ -94,16 +93,19 @@ class StreamConnection:
 
     async def receive(self) -> dict[str, object]:
         """The next message. Raises StreamEndedError, or ProblemError if it is not from a raftbook node."""
+        messages = self._websocket.messages
         while not self._unread:
             try:
-                frame = await self._websocket.recv()
+                if not messages:
+                    await self._websocket.wait()
+                if isinstance(message := messages.popleft(), str):
+                    return _decode_json(message)
+                if not self.is_binary:
+                    return _decode_cbor(message)
+                self._unread += self._binary.read(message)
             except self._closed_error as error:
                 raise self._ended(error) from error
-            if isinstance(frame, str) or not self.is_binary:
-                return _decoded(self.url, frame)
-            try:
-                self._unread += self._binary.read(frame)
-            except ValueError as error:
+            except (msgspec.DecodeError, cbor2.CBORDecodeError, ValueError) as error:
                 raise unexpected_answer(self.url, 101) from error
         return self._unread.popleft()
 
@@ -182,6 +184,8 @@ async def open_connection(
     from websockets import exceptions as errors  # noqa: PLC0415 (as above)
     from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)
 
+    from raftbook.client.transport.websocket import WebSocket  # noqa: PLC0415 (as above)
+
     tls = http.tls if is_https(url) else None
     address = httpx.URL(url)
     host, port = address.raw_host.decode("ascii"), address.port or (443 if is_https(url) else 80)
@@ -200,10 +204,10 @@ async def open_connection(
                 close_timeout=CLOSE_TIMEOUT_S,
                 ping_interval=PING_INTERVAL_S if pings else None,
                 ping_timeout=PING_INTERVAL_S,
-                max_size=MAX_MESSAGE_BYTES,
+                create_connection=WebSocket,
             )
             opening.process_redirect = lambda exc: exc  # type: ignore[method-assign]  # An error, as over HTTP.
-            websocket = await opening
+            websocket = cast("WebSocket", await opening)
     except TimeoutError as error:
         step = "WebSocket" if tls is None else "TLS or WebSocket"
         raise unreachable({url: f"no answer to the {step} handshake in time"}) from error
@@ -234,14 +238,13 @@ def _encoded(document: Mapping[str, object], encoding: Encoding) -> bytes:
     return cbor2.dumps(document) if encoding == "cbor" else msgspec.json.encode(document)
 
 
-def _decoded(url: str, frame: Data) -> dict[str, object]:
-    try:
-        document = msgspec.json.decode(frame) if isinstance(frame, str) else cbor2.loads(frame)
-    except (msgspec.DecodeError, cbor2.CBORDecodeError, ValueError):
-        document = None
-    if not isinstance(document, dict):
-        raise unexpected_answer(url, 101)
-    return cast("dict[str, object]", document)
+_decode_json: Final = msgspec.json.Decoder(dict[str, object]).decode
+
+
+def _decode_cbor(message: bytes) -> dict[str, object]:
+    if isinstance(document := cbor2.loads(message), dict):
+        return document
+    raise ValueError("a message must be a map")
 
 
 def problem_of_message(message: Mapping[str, object]) -> ProblemError:

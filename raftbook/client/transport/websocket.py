@@ -1,0 +1,127 @@
+"""A WebSocket that cuts its own messages out of what it reads (RFC 6455, section 5).
+
+The library takes several times longer to find a small message than the client takes to decode it. It still does all
+else: the handshake, sending, pings and closing. An invalid frame ends the connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import Any, Final
+
+from websockets.asyncio.client import ClientConnection
+from websockets.exceptions import ConcurrencyError
+
+MAX_MESSAGE_BYTES: Final = 64 << 20
+"""Far more than a book of a million orders needs."""
+MAX_UNREAD: Final = 16
+"""If more messages wait when new data comes, the socket is not read until all are taken."""
+_FINAL: Final = 0x80
+_TEXT: Final = 0x01
+_FIRST_FRAMES: Final = frozenset({0x81, 0x82, 0x01, 0x02})
+_LATER_FRAMES: Final = frozenset({0x80, 0x00})
+_PING_AND_PONG: Final = (0x89, 0x8A)
+_CLOSE: Final = 0x88
+_LENGTH_OF_16_BITS: Final = 126
+_LENGTH_OF_64_BITS: Final = 127
+
+
+class WebSocket(ClientConnection):
+    """Use `messages` and `wait` in place of `recv`. It supports no extensions."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.messages: deque[str | bytes] = deque()
+        self._partial = bytearray()
+        self._needed = 0
+        """The size from which `_partial` is worth another look."""
+        self._fragments = bytearray()
+        self._is_text = False
+        self._expected = _FIRST_FRAMES
+        self._has_ended = self._is_paused = False
+        self._waiter: asyncio.Future[None] | None = None
+
+    async def wait(self) -> None:
+        """Returns when there are messages. Raises ConnectionClosed."""
+        if self._waiter is not None and not self._waiter.done():
+            raise ConcurrencyError("another task is already reading this connection")
+        if self._is_paused:
+            self._is_paused = False
+            if not self._has_ended:
+                self.transport.resume_reading()
+        while not self.messages:
+            if self._has_ended:
+                await self.recv()  # The library has no message, so it raises why the connection has ended.
+            else:
+                self._waiter = asyncio.get_running_loop().create_future()
+                await self._waiter
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._has_ended = True
+        self._wake()
+
+    def data_received(self, data: bytes) -> None:
+        while data and self.response is None:  # Frames may come together with the last line of the handshake.
+            line, end, data = data.partition(b"\n")
+            super().data_received(line + end)
+        if self._has_ended or self.protocol.handshake_exc is not None:
+            return
+        if self._partial:
+            self._partial += data
+            if len(self._partial) < self._needed:
+                return
+            data = bytes(self._partial)
+            self._partial.clear()
+        is_behind = len(self.messages) > MAX_UNREAD
+        try:
+            self._partial += data[self._read_frames(data) :]
+        except ValueError:
+            self._has_ended = True
+            self.transport.abort()
+        if is_behind and not (self._is_paused or self._has_ended):
+            self._is_paused = True
+            self.transport.pause_reading()
+        self._wake()
+
+    def _read_frames(self, data: bytes) -> int:
+        """Returns where the last whole frame ends. Raises ValueError for an invalid frame."""
+        at, size, self._needed = 0, len(data), 0
+        while (begin := at + 2) <= size and not self._has_ended:
+            kind, length = data[at], data[at + 1]
+            if length >= _LENGTH_OF_16_BITS:
+                if length > _LENGTH_OF_64_BITS:
+                    raise ValueError("a server must not mask its frames")
+                begin += 2 if length == _LENGTH_OF_16_BITS else 8
+                if begin > size:
+                    break
+                length = data[at + 2] << 8 | data[at + 3] if begin == at + 4 else int.from_bytes(data[at + 2 : begin])
+            if length + len(self._fragments) > MAX_MESSAGE_BYTES:
+                raise ValueError("the message is too long")
+            if (end := begin + length) > size:
+                self._needed = end - at
+                break
+            if kind not in self._expected:
+                if kind != _CLOSE and kind not in _PING_AND_PONG:
+                    raise ValueError("no such frame may come now")
+                super().data_received(data[at:end])
+                self._has_ended = kind == _CLOSE or self.protocol.parser_exc is not None
+            elif kind > _FINAL:
+                self.messages.append(data[begin:end].decode() if kind & _TEXT else data[begin:end])
+            else:
+                self._add_fragment(kind, data[begin:end])
+            at = end
+        return at
+
+    def _add_fragment(self, kind: int, fragment: bytes) -> None:
+        self._fragments += fragment
+        if kind == _FINAL:
+            self.messages.append(self._fragments.decode() if self._is_text else bytes(self._fragments))
+            self._fragments, self._expected = bytearray(), _FIRST_FRAMES
+        elif kind:
+            self._is_text, self._expected = kind == _TEXT, _LATER_FRAMES
+
+    def _wake(self) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)

@@ -1,0 +1,87 @@
+"""The client finds the messages that the library has framed, however the bytes are cut."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from unittest.mock import Mock
+
+import pytest
+from websockets.client import ClientProtocol
+from websockets.exceptions import ConnectionClosed
+from websockets.server import ServerProtocol
+from websockets.uri import parse_uri
+
+from raftbook.client.transport.websocket import MAX_MESSAGE_BYTES, MAX_UNREAD, WebSocket
+
+
+def connected():
+    """The server has yet to send its answer to the handshake."""
+    client, server = WebSocket(ClientProtocol(parse_uri("ws://n1/"))), ServerProtocol()
+    client.connection_made(Mock(asyncio.Transport))
+    server.receive_data(client.protocol.connect().serialize())
+    server.send_response(server.accept(server.events_received()[0]))
+    return client, server
+
+
+@pytest.mark.parametrize("seed", range(12))
+async def test_each_message_is_there_with_its_last_byte(seed):
+    (client, server), draw, sent, ends = connected(), random.Random(seed), [], []
+    data, pings, cuts = b"", 0, set()
+    for _ in range(12):
+        sizes = draw.choices((0, 1, 125, 126, 65_535, 65_536), k=draw.choice((1, 1, 3)))
+        pieces, is_text = [draw.randbytes(size).hex()[:size].encode() for size in sizes], draw.random() < 0.5
+        sent.append(b"".join(pieces).decode() if is_text else b"".join(pieces))
+        (server.send_text if is_text else server.send_binary)(pieces.pop(0), fin=not pieces)
+        while pieces:
+            server.send_ping(b"there?")
+            pings += 1
+            server.send_continuation(pieces.pop(0), fin=not pieces)
+        for frame in server.data_to_send():
+            data += frame
+            cuts.update(draw.sample(range(len(data) - 3, len(data) + 11), seed))
+        ends.append(len(data))
+    server.send_close(4008, "behind")
+    data, at = data + b"".join(server.data_to_send()) + b"\x81\x01x", 0
+    for cut in sorted({*cuts, len(data)}):
+        client.data_received(data[at:cut])
+        at = cut
+        assert len(client.messages) == sum(end <= cut for end in ends)
+    client.connection_lost(None)
+    assert list(client.messages) == sent
+    assert sum(call.args[0][0] == 0x8A for call in client.transport.write.call_args_list) == pings
+    client.messages.clear()
+    with pytest.raises(ConnectionClosed, match=r"4008.*behind"):
+        await client.wait()
+
+
+@pytest.mark.parametrize(
+    "frames",
+    [
+        b"\x81\1\xff",
+        b"\x81\x80",
+        b"\xc1\0",
+        b"\x83\0",
+        b"\x80\0",
+        b"\x01\0\x81\0",
+        b"\x01\1x\x80\x7f" + MAX_MESSAGE_BYTES.to_bytes(8),
+    ],
+    ids=["not UTF-8", "masked", "compressed", "unknown", "no first fragment", "no last fragment", "too long"],
+)
+async def test_an_invalid_frame_ends_the_connection(frames):
+    client, server = connected()
+    client.data_received(b"".join(server.data_to_send()) + b"\x81\1a" + frames)
+    client.data_received(b"\x81\1b")
+    assert (list(client.messages), client.transport.abort.call_count) == (["a"], 1)
+
+
+async def test_the_socket_is_not_read_while_nobody_takes_the_messages():
+    client, server = connected()
+    client.data_received(b"".join(server.data_to_send()) + b"\x81\1a" * (MAX_UNREAD + 1))
+    client.transport.pause_reading.assert_not_called()
+    client.data_received(b"\x81\1a")
+    client.transport.pause_reading.assert_called_once()
+    client.messages.clear()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(client.wait(), 1)
+    client.transport.resume_reading.assert_called_once()
