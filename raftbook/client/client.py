@@ -42,7 +42,7 @@ from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
-from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.transport.nodes import Nodes, another_may_serve, checked_urls_of, is_https, urls_of_members
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
@@ -102,10 +102,8 @@ DIGEST_WAIT_S: Final = 60.0
 COMPARE_TIMEOUT_S: Final = 600.0
 """An instance reads its whole record to compare a checkpoint."""
 ORDERS_PER_PAGE: Final = 10_000
-HISTORY_PER_PAGE: Final = 5_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """By level: the most rows that a node returns for each side of a book."""
-HOLDINGS_PER_PAGE: Final = 5_000
 DRY_RUN_WAIT_S: Final = 120.0
 DRY_RUN_ROWS: Final = 1_000_000
 
@@ -741,12 +739,28 @@ class RaftbookClient:
         if depth in (None, "all") and (most := DEFAULT_DEPTHS.get(level)) in (len(book["bids"]), len(book["asks"])):
             if depth is None:
                 book.warning = f'a side of this book ends at the default depth of {most:,}; pass depth="all"'
-            else:  # Only the snapshot of a feed has more. At the same node, it is at least as recent.
-                async with self.at(answer.url).feed("book" if level == 2 else "l3", symbol) as feed:
-                    if (snapshot := await anext(feed, None)) is None:
-                        raise UnreachableError("this client was closed while it read the book")
-                    book = _book_of_snapshot(snapshot, answer.log_index)
+            else:
+                book = await self._whole_book(symbol, level, path, answer)
         return cast("Book", book) if level == 2 else cast("OrderBook", book)
+
+    async def _whole_book(self, symbol: str, level: int, path: str, answer: Answer) -> BookTable:
+        """Only the snapshot of a feed has all rows. At the node of an answer, it is at least as recent."""
+        others = len(self._nodes) - 1
+        while True:
+            try:
+                channel: Literal["book", "l3"] = "book" if level == 2 else "l3"
+                async with self.at(answer.url).feed(channel, symbol, reconnect_timeout_s=READ_WAIT_S) as feed:
+                    snapshot = await anext(feed, None)
+                break
+            except (UnreachableError, ProblemError) as error:
+                if not others or not another_may_serve(error):
+                    raise
+            others -= 1
+            self._nodes.move_on(answer.url)
+            answer = await self._read(path, {"at_least": answer.log_index}, depth="1")
+        if snapshot is None:
+            raise UnreachableError("this client was closed while it read the book")
+        return _book_of_snapshot(snapshot, answer.log_index)
 
     async def trades(
         self,
@@ -855,7 +869,7 @@ class RaftbookClient:
         names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
         ask = partial(self._read, f"/v1/{what}", **names, **period, sort="oldest")
-        async for page in paging.pages(ask, {}, HISTORY_PER_PAGE):
+        async for page in paging.pages(ask, {}):
             yield page
 
     async def instruments(
@@ -1022,7 +1036,7 @@ class RaftbookClient:
         return documents_of(await self._read("/v1/money", read))
 
     async def _all_pages(self, path: str, read: ReadOptions, **parameters: str | None) -> Table[Any]:
-        return await paging.all_pages(partial(self._read, path, **parameters), read, HOLDINGS_PER_PAGE)
+        return await paging.all_pages(partial(self._read, path, **parameters), read)
 
     async def account(
         self, account: str, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]

@@ -109,7 +109,7 @@ async def test_a_read_that_one_node_cannot_serve_is_served_by_another(lagging_an
 
 
 async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and_ready, monkeypatch):
-    monkeypatch.setattr("raftbook.client.client.HISTORY_PER_PAGE", 1)
+    monkeypatch.setattr("raftbook.client.paging.ROWS_PER_PAGE", 1)
     client, first, second = lagging_and_ready
     await client.submit_many([new("s", side="sell", account="bob", quantity="9"), new("a1", quantity="1")])
     first.disconnect("n1")

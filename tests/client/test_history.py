@@ -14,7 +14,7 @@ from tests.support.sample_orders import order, sell
 @pytest.fixture
 async def traded(client, monkeypatch):
     """Five trades of one each."""
-    monkeypatch.setattr("raftbook.client.client.HISTORY_PER_PAGE", 3)
+    monkeypatch.setattr("raftbook.client.paging.ROWS_PER_PAGE", 3)
     orders = [make(f"{make.__name__}{number}", quantity="1") for number in range(5) for make in (sell, order)]
     await client.submit_many([{"op": "new", **fields} for fields in orders])
     return client

@@ -111,6 +111,21 @@ async def test_a_whole_book_has_the_form_of_any_other(client, status, monkeypatc
     assert [await client.book("ACME", level=level, depth="all") for level in (2, 3)] == whole
 
 
+async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(client, nodes, monkeypatch):
+    await client.submit_many([new("a0"), new("a1")])
+    whole, at = await client.book("ACME", level=3), client.at
+
+    def after_a_death(url):
+        if url == nodes.first:
+            nodes.kill_first()
+        return at(url)
+
+    monkeypatch.setattr(client, "at", after_a_death)
+    monkeypatch.setattr(client_module, "DEFAULT_DEPTHS", {3: 1})
+    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
+    assert (await client.book("ACME", level=3, depth="all"), client.url) == (whole, nodes.second)
+
+
 def test_the_command_line_says_that_there_are_more(served, monkeypatch):
     monkeypatch.setattr(paging, "DEFAULT_ROWS", 2)
     with raftbook.connect(served.first) as client:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.client import RaftbookClient, client
+from raftbook.client import RaftbookClient, paging
 from raftbook.formats.json import command_from_fields
 from tests.support.contracts import CONTRACTS, RACE, XETRA, trade
 
@@ -15,7 +15,7 @@ def symbols():
 
 
 async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypatch):
-    monkeypatch.setattr(client, "HOLDINGS_PER_PAGE", 1)
+    monkeypatch.setattr(paging, "ROWS_PER_PAGE", 1)
     asset, rain, _, *deposits = CONTRACTS
     for shard, symbol in (("north", "RAIN"), ("south", "SNOW")):
         for fields in (asset, {**rain, "symbol": symbol}, *deposits):
