@@ -81,7 +81,5 @@ async def test_the_socket_is_not_read_while_nobody_takes_the_messages():
     client.transport.pause_reading.assert_not_called()
     client.data_received(b"\x81\1a")
     client.transport.pause_reading.assert_called_once()
-    client.messages.clear()
-    with pytest.raises(TimeoutError):
-        await asyncio.wait_for(client.wait(), 1)
+    assert [client.take() for _ in range(5)] == ["a"] * 5
     client.transport.resume_reading.assert_called_once()

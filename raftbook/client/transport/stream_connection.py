@@ -93,12 +93,11 @@ class StreamConnection:
 
     async def receive(self) -> dict[str, object]:
         """The next message. Raises StreamEndedError, or ProblemError if it is not from a raftbook node."""
-        messages = self._websocket.messages
         while not self._unread:
             try:
-                if not messages:
+                if not self._websocket.messages:
                     await self._websocket.wait()
-                if isinstance(message := messages.popleft(), str):
+                if isinstance(message := self._websocket.take(), str):
                     return _decode_json(message)
                 if not self.is_binary:
                     return _decode_cbor(message)

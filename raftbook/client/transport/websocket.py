@@ -16,7 +16,7 @@ from websockets.exceptions import ConcurrencyError
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """Far more than a book of a million orders needs."""
 MAX_UNREAD: Final = 16
-"""If more messages wait when new data comes, the socket is not read until all are taken."""
+"""If more messages wait when new data comes, the socket is not read until fewer wait."""
 _FINAL: Final = 0x80
 _TEXT: Final = 0x01
 _FIRST_FRAMES: Final = frozenset({0x81, 0x82, 0x01, 0x02})
@@ -28,7 +28,7 @@ _LENGTH_OF_64_BITS: Final = 127
 
 
 class WebSocket(ClientConnection):
-    """Use `messages` and `wait` in place of `recv`. It supports no extensions."""
+    """Use `wait` and `take` in place of `recv`. It supports no extensions."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -42,14 +42,17 @@ class WebSocket(ClientConnection):
         self._has_ended = self._is_paused = False
         self._waiter: asyncio.Future[None] | None = None
 
+    def take(self) -> str | bytes:
+        """Returns the oldest of the `messages`."""
+        if self._is_paused and len(self.messages) <= MAX_UNREAD:
+            self._is_paused = False
+            self.transport.resume_reading()
+        return self.messages.popleft()
+
     async def wait(self) -> None:
         """Returns when there are messages. Raises ConnectionClosed."""
         if self._waiter is not None and not self._waiter.done():
             raise ConcurrencyError("another task is already reading this connection")
-        if self._is_paused:
-            self._is_paused = False
-            if not self._has_ended:
-                self.transport.resume_reading()
         while not self.messages:
             if self._has_ended:
                 await self.recv()  # The library has no message, so it raises why the connection has ended.
@@ -59,7 +62,7 @@ class WebSocket(ClientConnection):
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._has_ended = True
+        self._has_ended, self._is_paused = True, False
         self._wake()
 
     def data_received(self, data: bytes) -> None:
