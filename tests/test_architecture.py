@@ -204,6 +204,7 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
     }
     signing = {"v1.signed.notes", "v1.signed.relay"}
     telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
+    telling.add("v1.stream.cluster_watch")
     assert reaching <= {*telling, *signing}
 
 

@@ -432,6 +432,23 @@ async def test_the_cluster_is_shown_live_and_the_page_moves_when_told(pages: Pag
     await expect(page.locator("#last-report")).to_contain_text("at n3")
 
 
+async def test_an_idle_page_asks_nothing_and_still_shows_a_value_that_others_change(pages: Pages, cluster):
+    async with RaftbookClient(cluster.url("n2")) as client:
+        await client.submit({"op": "add_asset", "asset": "GEM", "decimals": 0})
+        market = {"price_decimals": 0, "quantity_decimals": 0, "base_asset": "GEM", "quote_asset": "USD"}
+        await client.submit({"op": "add_instrument", "symbol": "GEMUSD", **market})
+        for account, asset in (("idler", "GEM"), ("miner", "GEM"), ("jeweller", "USD")):
+            await client.deposit(account, asset, "10", reference=account)
+        page = await pages.open("n1", account="idler", symbol="GEMUSD")
+        await expect(page.locator("#worth")).to_contain_text("no price")
+        await page.evaluate("performance.setResourceTimingBufferSize(10_000)")
+        quiet_ms = "performance.now() - performance.getEntriesByType('resource').at(-1).startTime"
+        await until(lambda: page.evaluate(f"{quiet_ms} > 2_500"), deadline_s=60)
+        await client.sell("GEMUSD", "1", price="7", account="miner")
+        await client.buy("GEMUSD", "1", price="7", account="jeweller")
+    await expect(page.locator("#worth dd")).to_have_text("70.00 USD")
+
+
 async def test_when_the_leader_dies_the_page_goes_on_and_nothing_is_lost_or_doubled(pages: Pages, http, cluster):
     pages.may_lose_nodes = True
     leader = await cluster.wait_for_leader(deadline_s=30)

@@ -60,6 +60,7 @@ async def streams():
 async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(streams):
     async with open_stream(streams.url) as client:
         assert (await client.ask("subscribe", channel="balances", account="alice"))["code"] == "not_across_shards"
+        assert "only a node" in (await client.ask("watch_cluster"))["detail"]
         await client.ask("cancel_on_disconnect", account="alice")
         await client.ask("new", **order("a1"))
         await client.ask("new", **beta("b1"))

@@ -38,6 +38,7 @@ from raftbook.serving.doors.v1.signed.notes import VoterHandlers
 from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.serving.doors.v1.signed.relay import Relay
 from raftbook.serving.doors.v1.signed.tape import TapeHandlers
+from raftbook.serving.doors.v1.stream.cluster_watch import ClusterWatch
 from raftbook.serving.doors.v1.stream.session import Stream
 from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
@@ -63,7 +64,7 @@ Metrics = Callable[[], Iterable[Metric]]
 
 def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
     """`sources` have further metrics of the process."""
-    stream = Stream(desk)
+    stream = Stream(desk, ClusterWatch(service))
     needs = NeedHandlers(desk, service)
     metrics = MetricsHandlers(
         service.collect_metrics,

@@ -24,6 +24,7 @@ from raftbook.serving.doors.session import Session
 from raftbook.serving.doors.v1.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.doors.v1.stream.answers import write_answers
 from raftbook.serving.doors.v1.stream.binary import BinaryOrderEntry
+from raftbook.serving.doors.v1.stream.cluster_watch import ClusterWatch
 from raftbook.serving.doors.v1.stream.requests import (
     NO_REQUEST_ID,
     Frame,
@@ -38,7 +39,7 @@ from raftbook.serving.doors.v1.stream.requests import (
 from raftbook.serving.server.conversation import Socket, Upgrade, is_handshake
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.headers import list_header_of
-from raftbook.serving.server.formats.problems import problem_json, problem_of, problem_response, unexpected
+from raftbook.serving.server.formats.problems import malformed, problem_json, problem_of, problem_response, unexpected
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 PATH: Final = "/v1/stream"
@@ -49,8 +50,9 @@ _BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NE
 
 
 class Stream:
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, desk: Desk, cluster_watch: ClusterWatch | None = None) -> None:
         self.desk = desk
+        self.cluster_watch = cluster_watch
         self.connections = 0
         self.route = Route(PATH, self._shake_hands, methods=["GET"])
 
@@ -80,6 +82,8 @@ class _Session(Session):
 
     async def closed(self) -> None:
         self._deadline.cancel()
+        if self._stream.cluster_watch is not None:
+            self._stream.cluster_watch.remove(self._outlet)
         try:
             await super().closed()
         finally:
@@ -139,6 +143,8 @@ class _Session(Session):
                 self._answer(frame, {"type": "authenticated", **self._authenticate(fields)})
             case "ping":
                 self._answer(frame, {"type": "pong"})
+            case "watch_cluster":
+                self._watch_cluster(frame)
             case "cancel_on_disconnect":
                 visit.cancel_on_close(fields["account"])
                 self._answer(frame, {"type": frame.op, "account": fields["account"]})
@@ -157,6 +163,14 @@ class _Session(Session):
                 if position is None:
                     raise ProblemError(409, "not_subscribed", "this connection has no such subscription")
                 self._answer(frame, {**channel.names(), "type": "unsubscribed", "sequence": position})
+
+    def _watch_cluster(self, frame: Frame) -> None:
+        caller, watch = self._visit.caller, self._stream.cluster_watch
+        if watch is None:
+            malformed("op", "only a node has watch_cluster; use GET /v1/cluster here")
+        caller.count_request()
+        watch.add(self._outlet, caller, frame.encoding)
+        self._answer(frame, {"type": frame.op})
 
     def _authenticate(self, fields: Mapping[str, object]) -> Json:
         caller, keys = self._visit.caller, self._stream.desk.keys

@@ -119,6 +119,9 @@ const startedTabs = startTabs();
 
 // --- Instruments -------------------------------------------------------------------------------------------------------
 
+/** The log index at which the instruments, assets and fees were read. Null after a request has failed. @type {number | null} */
+let instrumentsReadAt = null;
+
 /** In a venue that has only questions, a card leads to their page. Some of them may ask for a number. */
 async function followCard() {
   let { document } = await api.get("/v1/instruments");
@@ -134,7 +137,8 @@ async function followCard() {
 
 async function loadInstruments() {
   if (card !== null) await followCard();
-  const { document } = await api.get("/v1/instruments");
+  const { document, logIndex } = await api.get("/v1/instruments");
+  instrumentsReadAt = logIndex;
   const asked = decodeURIComponent(location.hash.slice(1));
   if (instrument === null && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
     // A link may lead to a market that has ended.
@@ -209,7 +213,7 @@ async function keepInstruments() {
       showProblem(error);
     }
     const pause = instruments.size === 0 ? 1_000 : INSTRUMENTS_INTERVAL_MS;
-    await new Promise((resolve) => setTimeout(resolve, pause));
+    await api.untilOutdated(pause, () => instrumentsReadAt);
   }
 }
 
@@ -570,6 +574,7 @@ function tellFailure(feed) {
 
 /** @param {unknown} error */
 function showProblem(error) {
+  instrumentsReadAt = null;
   if (!(error instanceof Refused) || (error.status !== 401 && error.status !== 403)) return;
   // A late refusal of an earlier key says nothing about this one.
   if (error.key === credentials.key) openKeyDialog(keyProblem(error.code, error.key));

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import httpx
@@ -17,6 +18,7 @@ from raftbook.security.signing import (
     ApiKey,
     format_key,
 )
+from raftbook.serving.doors.v1.stream import cluster_watch
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
@@ -67,6 +69,27 @@ async def test_a_stream_wants_a_key_before_anything_else(venue):
 async def test_the_handshake_may_show_the_key(venue, key):
     async with stream_of(venue, key) as stream:
         assert (await stream.ask("subscribe", channel="l3", symbol="ACME"))["type"] == "snapshot"
+
+
+async def test_watchers_of_the_cluster_share_messages_and_see_digests_only_with_a_key_for_all(venue, monkeypatch):
+    made, make = [], cluster_watch.cluster_document
+    monkeypatch.setattr(cluster_watch, "cluster_document", lambda *of, **how: made.append(how) or make(*of, **how))
+    async with serve(venue.app) as url, open_stream(url) as admin, open_stream(url) as alice, open_stream(url) as bob:
+        for stream, key in ((admin, ADMIN), (alice, ALICE), (bob, BOB)):
+            assert (await stream.ask("watch_cluster"))["code"] == "unauthenticated"
+            await stream.ask("authenticate", **authentication(venue, key))
+            assert await stream.ask("watch_cluster", request_id=1) == {"type": "watch_cluster", "request_id": 1}
+        told = [await stream.hear() for stream in (admin, alice, bob)]
+        assert [one["cluster"]["nodes"][0]["digest"] is None for one in told] == [False, True, True]
+        assert len(made) == 2
+        monkeypatch.setattr(cluster_watch, "WATCHERS_A_TURN", 1)
+        await bob.ask("watch_cluster", encoding="cbor")
+        report = (await alice.ask("new", **order("watched")))["report"]
+        assert (await bob.hear())["log_index"] == report["log_index"] > told[0]["log_index"]
+        assert bob.encodings[-1] == "cbor"
+    made.clear()
+    await asyncio.sleep(2 * cluster_watch.INTERVAL_S)
+    assert not made
 
 
 async def test_a_handshake_with_a_bad_key_is_refused(venue):

@@ -6,6 +6,7 @@ import { Observable } from "../basics/observable.js";
 
 const TIMEOUT_MS = 3_000;
 const POST_TIMEOUT_MS = 60_000;
+const CHANGE_CHECK_MS = 200;
 const STEERING_TIMEOUT_S = 60;
 
 /** A node's refusal: `code` is stable, `message` is the node's own text, `key` is the one that was used, or null. */
@@ -21,6 +22,8 @@ export class Refused extends Error {
 
 export class Api {
   isSandbox = new Observable(false);
+  /** The log index that the page's node has told within the last second, or null. @type {number | null} */
+  logIndex = null;
   /** The header Raftbook-Sandbox of the first answer: how often the sandbox had been reset. @type {string | null} */
   #resets = null;
   #isReloading = false;
@@ -51,6 +54,15 @@ export class Api {
       }
     }
     throw failure;
+  }
+
+  /**
+   * Waits for `pauseMs`, and then as long as the log is known to stand where the caller last read it.
+   * @param {number} pauseMs @param {() => number | null} readAt Returns that log index, or null if the read failed.
+   */
+  async untilOutdated(pauseMs, readAt) {
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    while (this.logIndex !== null && this.logIndex === readAt()) await new Promise((resolve) => setTimeout(resolve, CHANGE_CHECK_MS));
   }
 
   /**

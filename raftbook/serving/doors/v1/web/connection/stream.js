@@ -12,6 +12,7 @@ import { Observable } from "../basics/observable.js";
 /** @typedef {{report: V1.Report, node: ClusterNode, elapsedMs: number, sent: number}} Delivered */
 /** @typedef {{id: number, delivery: Delivery, resolve(answer: Delivered): void, reject(error: Error): void, startedAt: number}} Pending */
 /** @typedef {V1.Problem & {request_id: string}} Refusal */
+/** @typedef {{cluster: V1.Cluster, log_index: number, log_time: number}} ClusterMessage */
 
 /** It doubles with each round in which no node answered, so that a slow link gets through in the end. */
 const CONNECT_TIMEOUT_MS = 3_000;
@@ -31,6 +32,7 @@ const RATE_LIMITED_PAUSE_S = 1;
 const FELL_BEHIND = 4008;
 const STALE = 4009;
 const CUT_OFF = "was cut off from the majority";
+const WATCH_CLUSTER = "watch_cluster";
 const NOT_AUTHENTICATED = 4001;
 const AUTHENTICATION_CODES = new Set([
   "unauthenticated",
@@ -47,6 +49,8 @@ export class Stream {
   #api;
   #credentials;
   #onAccounts;
+  /** @type {((message: ClusterMessage) => void) | null} */
+  #onCluster = null;
   /** @type {WebSocket | null} */
   #socket = null;
   /** @type {Map<string, Feed>} */
@@ -131,6 +135,14 @@ export class Stream {
   }
 
   /**
+   * Call this before `start`. Older nodes and instances send no such messages.
+   * @param {(message: ClusterMessage) => void} onCluster
+   */
+  watchCluster(onCluster) {
+    this.#onCluster = onCluster;
+  }
+
+  /**
    * Submits a command; {report, node, elapsedMs, sent}, where `sent` counts how often it was sent. Raises NotTaken.
    * A new order must have its client_order_id, by which the exchange knows a second copy of it.
    * @param {Command} command @returns {Promise<Delivered>}
@@ -199,6 +211,7 @@ export class Stream {
     this.#setState({ phase: "live", node });
     for (const feed of this.#feeds.values()) this.#ask(feed);
     for (const request of this.#requests.values()) this.#transmit(request);
+    if (this.#onCluster !== null) this.#send({ op: WATCH_CLUSTER, request_id: WATCH_CLUSTER });
     this.#ping();
   }
 
@@ -295,6 +308,7 @@ export class Stream {
     if (message.channel !== undefined) this.#feed(message);
     else if (message.report !== undefined || message.error !== undefined) this.#answer(message);
     else if (message.type === "pong") this.#ponged();
+    else if (message.type === "cluster") this.#onCluster?.(message);
     else if (message.type === "authenticated") this.#authenticated(message);
     else if (message.type === "server_shutdown") this.#lost("is shutting down");
     else if (message.type === "stale") this.#leaveStaleNode(message.since);
@@ -361,6 +375,7 @@ export class Stream {
 
   /** @param {Refusal} message */
   #refused(message) {
+    if (message.request_id === WATCH_CLUSTER) return; // The panel polls instead.
     const feed = this.#feeds.get(message.request_id);
     if (AUTHENTICATION_CODES.has(message.code)) this.#keyRefused(message.code);
     else if (message.code === "rate_limited") this.#askLater(feed, message.retry_after_s ?? RATE_LIMITED_PAUSE_S);

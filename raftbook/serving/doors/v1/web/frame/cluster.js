@@ -2,12 +2,15 @@
 
 import { compareDigests } from "./digests.js";
 import { known } from "../basics/checks.js";
+import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, element, setClass, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 
 /** @typedef {HTMLTableRowElement & {parts: Record<string, HTMLElement>, use: HTMLElement, here: HTMLElement}} Row */
 
+/** The panel polls when the stream has told it nothing for this long. */
 const INTERVAL_MS = 1_000;
+const LATE_MS = 250;
 const DIGITS_SHOWN = 7;
 const COMPARE_INTERVAL_MS = 4_000;
 /** The last comparison of digests is shown for this long while a node does not answer. */
@@ -32,10 +35,13 @@ export class ClusterView {
   #rows = new Map();
   #askedAt = Number.NEGATIVE_INFINITY;
   #comparedAt = Number.NEGATIVE_INFINITY;
+  #toldAt = Number.NEGATIVE_INFINITY;
+  /** The nodes, log indexes and digests for which the panel shows that all agree. @type {string | null} */
+  #agreed = null;
   #onAnswer;
 
   /**
-   * `onAnswer(cluster, error)` gets each answer to GET /v1/cluster; null and the error where no node gave one.
+   * `onAnswer(cluster, error)` gets each new status of the cluster; null and the error where no node gave one.
    * @param {Api} api @param {Nodes} nodes @param {Stream} stream @param {(cluster: V1.Cluster | null, error: unknown) => void} onAnswer
    */
   constructor(api, nodes, stream, onAnswer) {
@@ -44,26 +50,43 @@ export class ClusterView {
     this.#stream = stream;
     this.#onAnswer = onAnswer;
     stream.state.subscribe(() => this.#markCurrent());
+    stream.watchCluster(({ cluster, log_index: logIndex, log_time: logTime }) => {
+      // The message is late, or the page's clock has drifted. The next poll mends both.
+      if (Math.abs(logTime / 1e6 - clusterClock.now()) > LATE_MS) return;
+      this.#toldAt = performance.now();
+      api.logIndex = logIndex;
+      this.#take(cluster);
+    });
   }
 
   async start() {
     for (;;) {
       const began = performance.now();
-      await this.#poll();
-      await new Promise((resolve) => setTimeout(resolve, Math.max(100, INTERVAL_MS - (performance.now() - began))));
+      const isTold = began - this.#toldAt < INTERVAL_MS;
+      if (!isTold) await this.#poll();
+      const pauseMs = (isTold ? this.#toldAt : began) + INTERVAL_MS - performance.now();
+      await new Promise((resolve) => setTimeout(resolve, Math.max(100, pauseMs)));
     }
   }
 
   async #poll() {
+    const toldAt = this.#toldAt;
+    this.#api.logIndex = null;
     let answer;
     try {
       answer = await this.#api.get("/v1/cluster");
     } catch (error) {
+      if (toldAt !== this.#toldAt) return;
       this.#showNobody();
       this.#onAnswer(null, error);
       return;
     }
-    const cluster = answer.document;
+    // A late answer must not replace a newer message.
+    if (toldAt === this.#toldAt) await this.#take(answer.document);
+  }
+
+  /** @param {V1.Cluster} cluster */
+  async #take(cluster) {
     this.#nodes.learn(cluster.nodes);
     this.#show(cluster);
     this.#onAnswer(cluster, null);
@@ -153,6 +176,11 @@ export class ClusterView {
       return;
     }
     const isSeen = document.visibilityState === "visible" && this.#body.checkVisibility();
+    const compared = JSON.stringify(cluster.nodes.map((member) => [member.id, member.reachable, member.applied_index, member.digest]));
+    if (compared === this.#agreed) {
+      this.#comparedAt = performance.now();
+      return;
+    }
     if (!isSeen || performance.now() - this.#askedAt < COMPARE_INTERVAL_MS) return;
     this.#askedAt = performance.now();
     const index = Math.min(...up.map((member) => known(member.applied_index)));
@@ -173,10 +201,12 @@ export class ClusterView {
     if (result.state === "agree") this.#showAgreement(result, `${result.count} of ${cluster.nodes.length} nodes agree`);
     else if (result.state === "differ") this.#showAgreement(result, `Nodes differ: ${result.odd.join(", ")}`);
     else this.#showAgreement(result, `${up.length} of ${cluster.nodes.length} nodes answer`);
+    if (result.state === "agree" && result.count === up.length) this.#agreed = compared;
   }
 
   /** @param {{state: string}} result @param {string} text */
   #showAgreement({ state }, text) {
+    this.#agreed = null;
     byId("agreement").dataset.state = state;
     setText(byId("agreement-text"), text);
   }

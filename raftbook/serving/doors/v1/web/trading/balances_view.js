@@ -30,6 +30,8 @@ export class BalancesView {
   #target = null;
   /** The last answer to GET /v1/accounts/{account}/value. It may be about another account or asset. @type {V1.AccountValue | null} */
   #worth = null;
+  /** The log index of `#worth`, or null if the last request failed. @type {number | null} */
+  #readAt = null;
   #isOutdated = false;
   #isLoading = false;
   #api;
@@ -45,7 +47,7 @@ export class BalancesView {
     this.#api = api;
     this.#instruments = instruments;
     this.#assets = assets;
-    setInterval(() => this.#loadValues(), VALUES_INTERVAL_MS);
+    this.#keepValues();
   }
 
   /** @param {string} account @param {Balances} balances @param {Positions} positions */
@@ -97,6 +99,13 @@ export class BalancesView {
     this.#loadValues();
   }
 
+  async #keepValues() {
+    for (;;) {
+      await this.#api.untilOutdated(VALUES_INTERVAL_MS, () => (this.#isOutdated ? null : this.#readAt));
+      this.#loadValues();
+    }
+  }
+
   /** One request runs at a time, so that a late answer never replaces a newer one. */
   async #loadValues() {
     this.#isOutdated = true;
@@ -107,6 +116,7 @@ export class BalancesView {
       // Without an answer the last values stay; the top bar tells about the connection.
       const answer = await this.#api.get(`/v1/accounts/${encodeURIComponent(this.#account)}/value?asset=${encodeURIComponent(this.#target)}`).catch(() => null);
       this.#worth = answer?.document ?? this.#worth;
+      this.#readAt = answer?.logIndex ?? null;
       this.#draw();
       await new Promise((resolve) => setTimeout(resolve, SHORTEST_INTERVAL_MS));
     }
