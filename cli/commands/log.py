@@ -139,7 +139,7 @@ def audit(
     """Follows the money through the log: what came in, what went out, and what every account has.
 
     It adds up what the events say, and compares this with the balances and the collateral after each entry. If they
-    differ, or if an account had less than nothing free, the exit code is 1.
+    differ, or if anything but a correction or a dividend made or raised a debt, the exit code is 1.
     """
     from raftbook.cluster.offline import Audit, audit_to_json, movement_to_json
 

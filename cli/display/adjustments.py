@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from rich.console import Group
 
 _WORDS: Final = {
-    "trade": "trade {trade_id} taken back: {symbol} {quantity} @ {price}",
+    "trade": "trade {trade_id} busted: {symbol} {quantity} @ {price}",
     "settlement": "{symbol} settled at {price} instead of {former_price}",
     "dividend": "dividend {reference}: {amount} {paid_asset} for each {asset}, from {from_account}",
     "payment": "payment {reference}: {amount} {asset} from {from_account} to {to_account}",
@@ -74,7 +74,7 @@ def event_words(event: Json) -> str | None:
         return "trade {trade_id} no longer stands: {symbol} {quantity} @ {price}; ".format_map(event) + last
     if kind == "fill_corrected":
         fill = "{client_order_id} of {account}, {side} {quantity} {symbol} @ {price}".format_map(event)
-        return f'fill of trade {event["trade_id"]} taken back: {fill}: "{event["explanation"]}"'
+        return f'fill of trade {event["trade_id"]} busted: {fill}: "{event["explanation"]}"'
     if kind == "money_moved":
         about = event.get("symbol") or event.get("reference")
         if event["cause"] == "dividend":
@@ -87,7 +87,7 @@ def subject_lines(tried: Json) -> list[str]:
     """What a dry run is about."""
     lines = [f"{one['symbol']} would be settled at {one['price']}." for one in tried["results"]]
     if "trade" in tried:
-        words = "The trade to take back: {buyer} bought {quantity} {symbol} at {price} from {seller}."
+        words = "The trade to bust: {buyer} bought {quantity} {symbol} at {price} from {seller}."
         lines.append(words.format_map(tried["trade"]))
     for asset, amount in tried.get("debts", {}).items():
         lines.append(f"Accounts would owe {amount} {asset}, with what their orders hold. The venue risks this amount.")

@@ -268,7 +268,7 @@ def feed_line(message: Json) -> str:
     trades = [message] if message.get("trade_id") is not None else message.get("trades", ())
     if message["type"] == "update" or "broken_trades" not in message:  # Such a snapshot has no new trades.
         parts += [
-            f"trade {one['quantity']} @ {one['price']} ({'taken back' if one.get('corrected') else one['taker_side']})"
+            f"trade {one['quantity']} @ {one['price']} ({'busted' if one.get('corrected') else one['taker_side']})"
             for one in trades
         ]
     parts += [

@@ -146,7 +146,8 @@ class NewOrder(NamedTuple):
     not_after: Time | None = None
     stop_price: Annotated[Number, _STOP_PRICE] | None = None
     display_quantity: (
-        Annotated[Number, Amount("For an iceberg order: how much of it the book shows at a time.", "1")] | None
+        Annotated[Number, Amount("The displayed quantity of an iceberg order: what the book shows at a time.", "1")]
+        | None
     ) = None
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention | None = None
@@ -544,7 +545,7 @@ _OF_TRADE: Final = Amount("As the trade has it.", "1", lowest=ANY_NUMBER)
 
 
 class CorrectTrade(NamedTuple):
-    """Takes a trade back, with both fees. The node that takes the command adds the trade's terms from its history.
+    """Busts a trade, and returns both fees. The node that takes it adds the trade's terms from its history.
 
     If a client gives a `symbol`, the node refuses a trade of another instrument.
     """

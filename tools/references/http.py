@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 _METHODS: Final = ("get", "post", "put", "patch", "delete")
-_SHOWN_ENUM_SIZE: Final = 12
+_SHOWN_ENUM_SIZE: Final = 15
 _COMMON_STATUSES: Final = ("400", "401", "403", "406", "500")
 _COMMON_CODES: Final = ("rate_limited",)
 _SHARED_BY: Final = 6
@@ -113,7 +113,7 @@ def _row(parameter: Json) -> str:
 
 
 def _endpoint(path: str, method: str, operation: Json, common: dict[str, list[str]], shared: list[str]) -> list[str]:
-    lines = [f"### {method} {path}", "", _sentence(operation.get("summary", "")), operation.get("description", ""), ""]
+    lines = [f"### {method} {path}", "", operation["description"], ""]
     parameters = operation.get("parameters", [])
     rows = [_row(parameter) for parameter in parameters if _row(parameter) not in shared]
     if rows:

@@ -31,7 +31,7 @@ from raftbook.vocabulary.commands import (
 
 app = typer.Typer()
 correct_app = typer.Typer(
-    help="Take back a trade, enter another result, move money, or list corrections.", no_args_is_help=True
+    help="Bust a trade, enter another result, move money, or list corrections.", no_args_is_help=True
 )
 question_app = typer.Typer(help="Add, edit, settle and list questions.", no_args_is_help=True)
 
@@ -134,7 +134,7 @@ def _carry_out(
 def trade(
     *, fields: Trade, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
 ) -> None:
-    """Takes a trade back. The effect is that of the opposite trade, and the fees go back. The orders stay."""
+    """Busts (takes back) a trade. The effect is that of the opposite trade, and the fees go back. The orders stay."""
     _carry_out(CorrectTrade, fields, access, output, dry_run=dry_run, yes=yes)
 
 

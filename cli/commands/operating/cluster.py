@@ -38,11 +38,11 @@ cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its f
 @options.grouped
 def status(
     *,
-    check: bool = options.flag("--check", "Exit with 1 if anything needs an operator."),
+    check: bool = options.flag("--check", "Exit with 1 if there is an alert."),
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Shows all nodes, the leader, how complete each history is, and all that needs an operator."""
+    """Shows all nodes, the leader, how complete each history is, and all alerts."""
 
     async def look(client: RaftbookClient) -> Json:
         cluster: Json = dict(await client.cluster())

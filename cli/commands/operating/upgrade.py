@@ -77,7 +77,7 @@ def planned(missing: list[str], configured: list[Json], usages: Iterable[Json]) 
         limits = wanted.setdefault(usage["account"], {})
         for name in usage["own_limits"]:
             limits.pop(name, None)
-        in_use = "{:,} open orders, {:,} tips".format(*(_use(usage, name) for name in _LIMITS))
+        in_use = "{:,} open orders, {:,} iceberg refills".format(*(_use(usage, name) for name in _LIMITS))
         is_above = any(0 < most < _use(usage, name) for name, most in limits.items())
         for name in missing:
             if name not in (*limits, *usage["own_limits"]) and 0 < venue[name] <= 2 * _use(usage, name):
@@ -97,7 +97,7 @@ def _use(usage: Json, limit: str) -> int:
 def about_archive(old: int, new: int) -> list[str]:
     """What the step between these two levels does to ended instruments, and to instances of earlier releases."""
     warning = (
-        "Participants' instances of releases before 0.6.0 stop whenever a trade is taken back, and get no trades of "
+        "Participants' instances of releases before 0.6.0 stop whenever a trade is busted, and get no trades of "
         "ended instruments. They load every instrument that was ever listed, so in time they fail to start. Ask "
         "participants to install this release, which opens their folders."
     )

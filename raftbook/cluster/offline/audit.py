@@ -6,7 +6,6 @@ After each entry, it compares its books with the balances of the exchange. So it
 - The balances of an asset and the collateral of its contracts add up to its deposits minus its withdrawals.
 - The collateral of a contract is what its positions are owed, and a settlement pays exactly that.
 - A correction or a dividend only moves money between accounts and collateral. Nothing else raises a debt.
-- No account has less than nothing free.
 - No accepted order ends because money is missing.
 """
 

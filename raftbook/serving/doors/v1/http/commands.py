@@ -250,9 +250,9 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "correct_trade",
         "Corrections",
-        """Takes a trade back. The effect is that of the opposite trade, and the fees go back. The orders stay.
+        """Busts (takes back) a trade. The effect is that of the opposite trade, and the fees go back. The orders stay.
 
-        A trade is taken back only once. If the command is sent again, it is answered as a duplicate.""",
+        A trade is busted only once. If the command is sent again, it is answered as a duplicate.""",
         ("POST", "/v1/trades/{trade_id}/correction"),
         example={"explanation": "The price was mistyped."},
     ),

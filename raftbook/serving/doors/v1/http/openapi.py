@@ -91,7 +91,7 @@ _TAGS: Final[Mapping[str, str]] = {
     "Orders": "Enter, change and cancel orders, and look up what became of them.",
     "Market": "Instruments, books and trades.",
     "Accounts": "What accounts have of each asset, and what they may do.",
-    "Corrections": "Take back a trade or a result, and pay dividends.",
+    "Corrections": "Bust a trade, correct a result, and pay dividends.",
     "Cluster": "The state of the node and its cluster.",
 }
 

@@ -62,7 +62,7 @@ function changeLimits(venue, account, present) {
   return ask(venue, {
     title: `Limits of ${whose}`,
     text: `0 means no limit. An empty field changes nothing. Open orders stay as they are.${account === null ? " An account with limits of its own keeps them." : ""}`,
-    fields: [field("max_open_orders", "Open orders", "in all instruments"), field("allowance", "Allowance", "for tips of icebergs, and searches")],
+    fields: [field("max_open_orders", "Open orders", "in all instruments"), field("allowance", "Allowance", "for iceberg refills and searches")],
     yes: "Save",
     commands: (values) => {
       if (Object.values(values).every((value) => value === undefined)) throw new WrongInput("Enter at least one limit.");

@@ -119,7 +119,7 @@ function takeBack(venue) {
     fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION, ALLOW_DEBT],
     yes: "Bust",
     commands: (values) => [{ op: "correct_trade", ...values }],
-    done: (values) => `Trade ${values.trade_id} was taken back`,
+    done: (values) => `Trade ${values.trade_id} was busted`,
   });
 }
 
@@ -244,7 +244,7 @@ export function adjustmentsPanel(venue) {
 
 /** @param {V1.Adjustment} made */
 function inWords({ adjustment_type: type, symbol, price = "", ...made }) {
-  if (type === "trade") return `Trade ${made.trade_id} taken back: ${grouped(known(made.quantity))} ${symbol} at ${grouped(price)}`;
+  if (type === "trade") return `Trade ${made.trade_id} busted: ${grouped(known(made.quantity))} ${symbol} at ${grouped(price)}`;
   if (type === "settlement") return `Result of ${symbol}: ${grouped(price)} instead of ${grouped(known(made.former_price))}`;
   if (type === "question") return `Result of ${made.question}: ${made.winners?.join(" and ") ?? made.winner ?? "void"}`;
   if (type === "payment") return `Payment of ${grouped(known(made.amount))} ${made.asset} from ${made.from_account} to ${made.to_account}`;

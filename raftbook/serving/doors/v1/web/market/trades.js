@@ -38,7 +38,7 @@ export class TradesView {
       setText(row.quantity, instrument.showShortQuantity(trade.quantity, QUANTITY_ROOM));
       setText(row.time, showTime(trade.timestamp));
       const how = trade.auction ? "in an auction" : trade.takerSide === "buy" ? "bought at the ask" : "sold at the bid";
-      row.title = `${instrument.showQuantity(trade.quantity)}, ${trade.corrected ? "taken back" : how}`;
+      row.title = `${instrument.showQuantity(trade.quantity)}, ${trade.corrected ? "busted" : how}`;
       row.toggleAttribute("data-corrected", trade.corrected);
     });
   }

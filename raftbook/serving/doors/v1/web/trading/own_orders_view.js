@@ -240,7 +240,7 @@ export class OwnOrdersView {
 
 /** @param {string | undefined} explanation */
 function explanationRow(explanation) {
-  const words = explanation === undefined ? ["Taken back"] : ["Taken back: ", element("bdi", {}, explanation)];
+  const words = explanation === undefined ? ["Busted"] : ["Busted: ", element("bdi", {}, explanation)];
   return element("tr", { class: "explanation" }, element("td", { colspan: 8 }, ...words));
 }
 
