@@ -1,6 +1,7 @@
 import asyncio
 import itertools
 import os
+import time
 import uuid
 
 import ccxt.pro
@@ -30,10 +31,13 @@ def use_next_node() -> None:
 
 async def ask(method: str, *arguments):
     """Calls a method of ccxt until a node answers. An order needs a clientOrderId, so that it is not entered twice."""
+    deadline = time.monotonic() + 60
     while True:
         try:
             return await getattr(exchange, method)(*arguments)
         except ccxt.OperationFailed as error:
+            if time.monotonic() > deadline:
+                raise  # The order may have been entered. Look it up by its clientOrderId.
             print(f"{method}: {type(error).__name__}, so another node is asked", flush=True)
             use_next_node()
             await asyncio.sleep(0.1)
