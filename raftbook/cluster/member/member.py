@@ -35,7 +35,7 @@ from raftbook.cluster.member.lost_connections import LostConnections
 from raftbook.cluster.member.proposer import Proposer
 from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
 from raftbook.cluster.member.replica import Replica, ReplicaObserver
-from raftbook.cluster.member.settings import MemberSettings
+from raftbook.cluster.member.settings import MemberSettings, replay_bytes
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.guard import log_conflict
 from raftbook.cluster.replication.membership import is_majority
@@ -605,16 +605,25 @@ class Member:
         is_due = (
             self._turn_of(index) > self._turn_of(self._snapshot_index)
             or self._folder.journal.size_bytes > self._settings.snapshot_log_bytes
+            or self._is_replay_long(replay_bytes(self._settings.snapshot_entries), 1.0)
         )
         return self.snapshot_point() if is_due and self.has_space_for_snapshots else None
 
     def snapshot_due_at_stop(self) -> tuple[int, int] | None:
         """As `snapshot_due`, for a member that stops: only if its next start would execute much of the log again."""
-        latest = self._folder.snapshots.latest()
-        least_bytes = max(self._settings.stop_snapshot_log_bytes, 0 if latest is None else latest.size_bytes // 4)
-        index = self.raft.applied_index
-        is_due = self._folder.journal.oldest_index_within(least_bytes, index, index) > self._snapshot_index
+        is_due = self._is_replay_long(self._settings.stop_snapshot_log_bytes, 0.25)
         return self.snapshot_point() if is_due and self.has_space_for_snapshots else None
+
+    def _is_replay_long(self, least_bytes: int, share: float) -> bool:
+        """Whether the commands applied since the last snapshot exceed both `least_bytes` and this share of its size."""
+        index = self.raft.applied_index
+        if index <= self._snapshot_index:
+            return False
+        size_bytes = self._folder.journal.bytes_between(self._snapshot_index, index)
+        if size_bytes <= least_bytes:
+            return False
+        latest = self._folder.snapshots.latest()
+        return latest is None or size_bytes > share * latest.size_bytes
 
     def _turn_of(self, index: int) -> int:
         """How many snapshots are due up to `index`. The voters take turns, each a part of `snapshot_entries` after

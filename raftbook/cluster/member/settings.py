@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.cluster.intake import IntakeLimits
 from raftbook.cluster.replication.network.messages import (
@@ -12,6 +12,15 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.storage_space import DEFAULT_MARGIN_BYTES
 from raftbook.vocabulary.types import NEWEST_LEVEL
+
+SNAPSHOT_ENTRIES: Final = 20_000
+REPLAY_BYTES: Final = 40_000_000
+"""About 600,000 orders. A start after a kill executes them in 3 s, and a snapshot takes about 1 s of processor time."""
+
+
+def replay_bytes(snapshot_entries: int) -> int:
+    """The size of the log that a start may execute again. An operator who raises `snapshot_entries` accepts more."""
+    return max(REPLAY_BYTES, REPLAY_BYTES * snapshot_entries // SNAPSHOT_ENTRIES)
 
 
 class MemberSettings(NamedTuple):
@@ -25,9 +34,10 @@ class MemberSettings(NamedTuple):
     In any other, `raftbook cluster upgrade` sets them.
 
     A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
-    commands held in memory exceed `snapshot_log_bytes`. Compaction then keeps the last entries before it, within
-    `retain_entries` and `retain_log_bytes`, for followers that were away briefly. A member that stops writes a snapshot
-    if the commands since the last one exceed `stop_snapshot_log_bytes`, and a quarter of the last one's size.
+    commands held in memory exceed `snapshot_log_bytes`. It is also due when the commands since the last one exceed both
+    `replay_bytes()` and the last one's size. For a member that stops, `stop_snapshot_log_bytes` and a quarter of that
+    size are enough. Compaction keeps the last entries before a snapshot, within `retain_entries` and
+    `retain_log_bytes`, for followers that were away briefly.
 
     With less than `storage_margin_bytes` free on its disk a member is full (see free_space.py). It puts `zeros_bytes`
     ahead of its log at a time (see lone_writes.py).
@@ -41,9 +51,8 @@ class MemberSettings(NamedTuple):
     founding_commands: tuple[bytes, ...] = ()
     founders: tuple[bytes, ...] = ()
     founding_limits: tuple[bytes, ...] = ()
-    snapshot_entries: int = 20_000
+    snapshot_entries: int = SNAPSHOT_ENTRIES
     snapshot_log_bytes: int = 160 * 1024 * 1024
-    """128 MiB besides what is retained. With 64, snapshots take 6 % of a busy cluster's time. More slows a restart."""
     stop_snapshot_log_bytes: int = 8 * 1024 * 1024
     retain_entries: int = 10_000
     retain_log_bytes: int = 32 * 1024 * 1024

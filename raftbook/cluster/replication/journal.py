@@ -14,6 +14,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from raftbook.cluster.replication.membership import VOTERS_COMMAND, Voters, decode_voters
@@ -54,8 +55,8 @@ class Journal:
         self.voted_for = recovered.voted_for
         self._entries = [JournalEntry(b"", recovered.base_index, recovered.base_term)]
         self._entries += [JournalEntry(command, index, term) for index, term, command in recovered.entries]
-        self.size_bytes = sum(len(entry.command) for entry in self._entries)
-        """Of the commands that are held in memory."""
+        self._totals: list[int] = list(accumulate([len(entry.command) for entry in self._entries]))
+        """The running total of the commands' bytes, at each entry."""
         self._lists = [ListedVoters(recovered.base_index, snapshot_voters)]
         """The list at the base, or a later one that is committed too, and those of the entries."""
         self._id_index = 0
@@ -90,13 +91,13 @@ class Journal:
         entry = JournalEntry(command, index, term)
         self._entries.append(entry)
         self._note(entry)
-        self.size_bytes += len(command)
+        self._totals.append(self._totals[-1] + len(command))
         self._wal.append(index, term, command)
 
     def delete_from_offset(self, offset: int) -> None:
         assert offset > 0
         index = self.base_index + offset
-        self.size_bytes -= sum(len(entry.command) for entry in self._entries[offset:])
+        del self._totals[offset:]
         del self._entries[offset:]
         while self._lists[-1].index >= index:
             self._lists.pop()
@@ -120,6 +121,15 @@ class Journal:
     @property
     def last_term(self) -> int:
         return self._entries[-1].term
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of the commands that are held in memory."""
+        return self._totals[-1] - self._totals[0]
+
+    def bytes_between(self, after: int, upto: int) -> int:
+        """The size of the commands after one index, up to another. Both are held, or the base. O(1)."""
+        return self._totals[upto - self.base_index] - self._totals[after - self.base_index]
 
     @property
     def durable_index(self) -> int:
@@ -215,7 +225,7 @@ class Journal:
         assert 0 <= offset < len(self._entries)
         base = self._entries[offset]
         self._entries = [JournalEntry(b"", base.index, base.term), *self._entries[offset + 1 :]]
-        self.size_bytes = sum(len(entry.command) for entry in self._entries)
+        del self._totals[:offset]
         while len(self._lists) > 1 and self._lists[1].index <= index:
             del self._lists[0]
 
@@ -223,6 +233,6 @@ class Journal:
         """Start anew after an installed snapshot at (`index`, `term`), which holds the list `voters`."""
         self._entries = [JournalEntry(b"", index, term)]
         self._lists = [ListedVoters(index, voters)]
-        self.size_bytes = 0
+        self._totals = [0]
         self._wal.reset(index, term)
         self.committed(index)

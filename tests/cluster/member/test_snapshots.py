@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
 
@@ -22,6 +24,25 @@ def test_a_snapshot_that_came_from_the_leader_is_not_written_again():
         cluster.wait(lambda: lagging.status.base_index > 2 * SNAPSHOT_ENTRIES)
         assert lagging.status.applied_index - lagging.status.base_index < SNAPSHOT_ENTRIES
         assert lagging.member.snapshot_due() is None
+
+
+@pytest.mark.parametrize(
+    ("entries", "replay_bytes"), [(20_000, 30), (400_000, 600)], ids=["its size", "a raised limit"]
+)
+def test_one_is_due_when_the_commands_since_the_last_exceed_the_limit_and_its_size(entries, replay_bytes, monkeypatch):
+    monkeypatch.setattr("raftbook.cluster.member.settings.REPLAY_BYTES", 30)
+    settings = ClusterSettings(member_count=1, snapshot_entries=entries, retain_entries=1)
+    with SimulatedCluster(seed=1, settings=settings) as cluster:
+        node = cluster.settle()
+        index = node.propose(bytes(1_000))  # It is retained, but does not count again.
+        cluster.wait(lambda: node.status.base_index == index - 1)
+        size_bytes = len(node.member.encode_state())
+        assert 30 < size_bytes < 600
+        # The log adds one byte to each entry.
+        cluster.wait_applied(node.propose(bytes(max(replay_bytes, size_bytes) - 1)), node.node_id)
+        assert (node.member.snapshot_due(), node.status.base_index) == (None, index - 1)
+        node.propose(b"x")
+        cluster.wait(lambda: node.status.base_index == index + 1)
 
 
 def test_members_write_them_in_turns():
