@@ -173,7 +173,10 @@ def _summarize(opened: Sandbox) -> None:
 async def _run(asked: Options, output: OutputFormat | None) -> None:
     import asyncio
 
-    from raftbook.sandbox.director import running
+    from raftbook.serving.process.imports import quick_imports
+
+    with quick_imports():
+        from raftbook.sandbox.director import running
 
     if asked.prices and wants_table(output):
         tell("reading the prices; a million trades take some seconds")

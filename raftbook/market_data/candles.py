@@ -165,5 +165,5 @@ def in_intervals(candles: Iterable[Candle], interval: Interval, *, newest_first:
 
 
 def of_length(minutes: Iterable[Candle], length: int) -> Iterator[Candle]:
-    """The candles of one of the lengths KEPT."""
+    """The candles of one of the lengths KEPT. Those of a shorter such length may stand in for `minutes`."""
     return iter(minutes) if length == MINUTE_NS else in_intervals(minutes, Interval(length, MINUTE_NS))

@@ -8,9 +8,12 @@ import sys
 import msgspec
 
 from raftbook.errors import RaftbookError
-from raftbook.sandbox.director import running
-from raftbook.sandbox.options import Options
-from raftbook.trials.processes.local_cluster import run_until_ended
+from raftbook.serving.process.imports import quick_imports
+
+with quick_imports():
+    from raftbook.sandbox.director import running
+    from raftbook.sandbox.options import Options
+    from raftbook.trials.processes.local_cluster import run_until_ended
 
 
 def _tell(document: object) -> None:

@@ -18,7 +18,7 @@ from raftbook.errors import NoQuorumError, UnreachableError
 from raftbook.sandbox.link import Handlers, Link
 from raftbook.trials.processes.local_cluster import LOG_TAIL_LINES, NodeFailedError
 
-_MODULE: Final = "raftbook.sandbox.nodes.process"
+_MODULE: Final = "raftbook.sandbox.nodes"
 _LAST_ANSWER_S: Final = 5.0
 _POLL_S: Final = 0.02
 

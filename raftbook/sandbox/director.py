@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftbook.basics.garbage_collector import without_looks
 from raftbook.basics.near_names import check_symbol
 from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, ProblemError, RaftbookError
@@ -92,7 +93,7 @@ class Director:
     async def start(self) -> None:
         for node_id in self.urls:
             await self._nodes.start(node_id)
-        with ended_at_once():
+        with ended_at_once(), without_looks():
             write_beginning(self.plan, self._beginning)  # Meanwhile, the nodes do their imports.
         await self._open(*self.urls, beginning=self._beginning)
         if not self.plan.is_still:

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, CertificatePublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from raftbook.basics.host_names import HOST_NAME_PATTERN
 from raftbook.errors import CertificateError
 
 ExtensionT = TypeVar("ExtensionT", bound=x509.ExtensionType)
@@ -36,10 +37,6 @@ LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
 NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", re.ASCII)
 NODE_ID_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,31}", re.ASCII)
-HOST_NAME_PATTERN: Final = re.compile(
-    r"(?=.{1,253}\Z)[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*",
-    re.ASCII,
-)
 
 _CLOCK_SKEW: Final = timedelta(hours=1)
 """A certificate is already valid for this time when it is made, because some machines have slow clocks."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from enum import Enum, auto
+from functools import cache
 from types import NoneType, UnionType
 from typing import (
     TYPE_CHECKING,
@@ -56,7 +57,7 @@ from raftbook.vocabulary.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
 # --- In commands -----------------------------------------------------------------------------------------------------
 
@@ -364,10 +365,16 @@ class Field(NamedTuple):
     added: Added | None = None
 
 
+@cache
+def hints_of(record: type) -> Mapping[str, Any]:
+    """The declared type of each field, by name. Evaluating them is slow, and many modules need them at import."""
+    return get_type_hints(record, include_extras=True)
+
+
 def fields_of(command: type) -> tuple[Field, ...]:
     """The fields of a class of commands, in their order in the log."""
     found = []
-    for name, declared in get_type_hints(command, include_extras=True).items():
+    for name, declared in hints_of(command).items():
         hint, is_optional = without_none(declared)
         kind, added = _kind_of(hint), added_in(hint)
         if added is not None and isinstance(kind, Flag):

@@ -11,12 +11,12 @@ digests, and older snapshots their bytes.
 from __future__ import annotations
 
 from functools import cache
-from typing import TYPE_CHECKING, Any, get_args, get_type_hints
+from typing import TYPE_CHECKING, Any, get_args
 
 from msgspec import Struct
 from msgspec.structs import astuple
 
-from raftbook.vocabulary.fields import added_in
+from raftbook.vocabulary.fields import added_in, hints_of
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Layout:
     __slots__ = ("added", "least", "name", "names", "nested")
 
     def __init__(self, kind: Any) -> None:
-        hints = get_type_hints(kind, include_extras=True)
+        hints = hints_of(kind)
         marks = [added_in(hint) for hint in hints.values()]
         self.name: str = kind.__name__
         self.names = [*hints]

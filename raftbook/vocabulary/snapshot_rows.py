@@ -21,7 +21,6 @@ from typing import (
     TypeVar,
     cast,
     get_args,
-    get_type_hints,
 )
 
 from msgspec import Meta, Struct, ValidationError, convert, defstruct, msgpack
@@ -31,7 +30,19 @@ from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
 from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
-from raftbook.vocabulary.fields import Accounts, Added, Amount, Flag, Items, Text, Unit, Whole, added_in, without_none
+from raftbook.vocabulary.fields import (
+    Accounts,
+    Added,
+    Amount,
+    Flag,
+    Items,
+    Text,
+    Unit,
+    Whole,
+    added_in,
+    hints_of,
+    without_none,
+)
 from raftbook.vocabulary.layouts import fault_of_stored, layout_of, stored
 from raftbook.vocabulary.records import (
     AccountLimits,
@@ -118,7 +129,7 @@ def _checked(declared: Any, first_level: int = 0) -> Any:
 
 def _fields(record: type, first_level: int = 0, /, **others: Any) -> dict[str, Any]:
     """The checked type of each field, by its name. `others` replace some of them, or follow them."""
-    hints = get_type_hints(record, include_extras=True)
+    hints = hints_of(record)
     return {name: _checked(hint, first_level) for name, hint in hints.items()} | others
 
 

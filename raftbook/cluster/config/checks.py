@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from raftbook.basics.host_names import HOST_NAME_PATTERN
 from raftbook.cluster.config.binance_rules import parse_rules
 from raftbook.cluster.config.cluster import (
     Address,
@@ -24,7 +25,6 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.questions import symbols_added
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
-from raftbook.security.certificates import HOST_NAME_PATTERN
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddQuestion, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.records import NO_SCHEDULE, Schedule

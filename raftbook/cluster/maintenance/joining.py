@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -16,9 +16,9 @@ from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig, 
 from raftbook.cluster.config.cluster_file import FOUNDING, dumps
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.errors import CertificateError
-from raftbook.security import certificates
-from raftbook.security.certificate_files import read_authority
-from raftbook.security.certificates import Issued
+
+if TYPE_CHECKING:
+    from raftbook.security.certificates import Issued
 
 MOST_HOSTS: Final = 8
 """How many further hosts a joining node can ask for."""
@@ -71,6 +71,8 @@ def _shared(config: Config, nodes: KnownNodes) -> Config:
 
 def authority_of(security: SecurityConfig) -> Issued:
     """The CA, with the key that the configuration names. CertificateError if a file is unfit."""
+    from raftbook.security.certificate_files import read_authority  # noqa: PLC0415 (a node without TLS starts sooner)
+
     assert security.ca_file is not None
     assert security.ca_key_file is not None
     remedy = "correct ca_key_file in [security], or remove it; under systemd, install the drop-in deploy/ca-key.conf"
@@ -83,6 +85,8 @@ def hosts_for(node_id: str, api_host: str, further: Sequence[str]) -> list[str]:
     Raises CertificateError if a further host is not valid, or could be the id of a node. Peers know a node by its id in
     the certificate, and the log does not record further hosts. So such a name is refused even if no node has it yet.
     """
+    from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
+
     own = [*(certificates.LOOPBACK_HOSTS if is_loopback(api_host) else ()), api_host]
     if len(further) > MOST_HOSTS:
         raise CertificateError(f"{len(further)} further hosts are too many; give at most {MOST_HOSTS}")
@@ -101,6 +105,8 @@ def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: st
 
     Raises CertificateError if the request is not valid, the CA cannot be read, or the node could pass for another one.
     """
+    from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
+
     hosts = {node.node_id: parse_address(node.api_address).host.lower() for node in nodes.members}
     host = hosts.pop(node_id)
     if host in hosts or node_id in hosts.values():

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from enum import IntEnum
 from functools import reduce
 from operator import or_
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAlias, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAlias, get_args, get_origin
 
 from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
@@ -35,6 +35,7 @@ from raftbook.vocabulary.fields import (
     Time,
     Unit,
     Word,
+    hints_of,
     schema,
     without_none,
 )
@@ -101,7 +102,7 @@ def _type_of(hint: Any) -> tuple[Any, bool]:
 def _fields(record: type, *left_out: str) -> dict[str, tuple[Any, bool]]:
     """Name -> type, and whether the field may be missing. The fields of a record in an event are those of the event."""
     found: dict[str, tuple[Any, bool]] = {}
-    for name, hint in get_type_hints(record, include_extras=True).items():
+    for name, hint in hints_of(record).items():
         if name in left_out:
             continue
         if hint is OrderState or hint in RECORDS:

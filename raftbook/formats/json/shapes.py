@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from enum import IntEnum
 from types import NoneType, UnionType
-from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_origin
 
 from raftbook.vocabulary.commands import COMMAND_CLASSES
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState
-from raftbook.vocabulary.fields import Items, Orders, Text, Unit
+from raftbook.vocabulary.fields import Items, Orders, Text, Unit, hints_of
 from raftbook.vocabulary.records import RECORDS
 from raftbook.vocabulary.types import Number, Reason, SelfTradePrevention
 
@@ -168,7 +168,7 @@ def _join_words(kinds: list[int], hints: list[object]) -> None:
 
 
 def _shape_of(kind: type, names: Mapping[str, str], integer: int) -> Shape:
-    hints = {names.get(name, name): hint for name, hint in get_type_hints(kind, include_extras=True).items()}
+    hints = {names.get(name, name): hint for name, hint in hints_of(kind).items()}
     kinds = [_kind(name, hint, integer) for name, hint in hints.items()]
     _join_words(kinds, list(hints.values()))
     second = next((hint for hint, number in zip(hints.values(), kinds, strict=True) if number == INLINE), None)

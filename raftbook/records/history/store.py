@@ -452,9 +452,11 @@ class Store:
         return rest + items[count:]
 
     def _add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
-        for symbol, candles in minutes.items():
+        for symbol, shortest in minutes.items():
+            candles = shortest
             for length in KEPT:
-                self._add_candles(symbol, length, [*of_length(candles, length)])
+                candles = [*of_length(candles, length)]
+                self._add_candles(symbol, length, candles)
 
     def _insert_blocks(self, postings: Postings, blocks: list[list[bytes]], minutes: Minutes) -> None:
         """Write the next blocks of `postings`, and add their trades to `minutes`."""
@@ -533,8 +535,9 @@ class Store:
     def _add_candles(self, symbol: str, length: int, candles: list[Candle]) -> None:
         """They are the newest, so only the first can have begun before."""
         before = self._candle(symbol, length, candles[0].start)
-        for candle in candles if before is None else (joined(before, candles[0]), *candles[1:]):
-            self._set_candle(symbol, length, candle)
+        if before is not None:
+            candles = [joined(before, candles[0]), *candles[1:]]
+        self._connection.executemany(_SET_CANDLE, [(symbol, length, *candle_row(candle)) for candle in candles])
 
     def _add_details(self, symbol: str, minutes: list[Candle]) -> None:
         """The candles count the trades of these minutes already, but may lack their details."""

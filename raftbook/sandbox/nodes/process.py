@@ -232,7 +232,3 @@ def main() -> None:
     raise_descriptor_limit()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(_serve(sys.argv[1], socket.socket(fileno=int(sys.argv[2]))))
-
-
-if __name__ == "__main__":
-    main()

@@ -13,6 +13,8 @@ from raftbook.basics.garbage_collector import without_looks
 @contextlib.contextmanager
 def quick_imports() -> Iterator[None]:
     """Import the modules of a node in this block. The garbage collector rests, since imports leave little garbage."""
+    # httpx would load its command line, with rich and pygments.
+    sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None: there is no such module.
     with without_looks():
         _import_structlog_without_rich()
         yield

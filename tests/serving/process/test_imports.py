@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 CODE = """
 import gc, sys
 from raftbook.serving.process.imports import quick_imports
@@ -16,9 +18,17 @@ import rich.console
 """
 
 
-def test_a_node_loads_no_client_no_colours_and_no_door_that_is_off():
+@pytest.mark.system
+def test_a_sandbox_loads_no_colours():
+    code = "import sys, raftbook.sandbox.__main__; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
+    assert {"httpx", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx"}
+
+
+def test_a_node_loads_no_client_no_colours_no_certificates_and_no_door_that_is_off():
     loaded = subprocess.run([sys.executable, "-c", CODE], capture_output=True, text=True, check=True, timeout=60)
     unwanted = {
+        "cryptography.x509",
         "httpx",
         "rich",
         "raftbook.client",

@@ -1,0 +1,11 @@
+"""The form of a host name, in a configuration and in a certificate."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+HOST_NAME_PATTERN: Final = re.compile(
+    r"(?=.{1,253}\Z)[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*",
+    re.ASCII,
+)
