@@ -186,8 +186,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
 
     # A node writes a snapshot every `snapshot_entries` log entries. It keeps `log_retain_entries` entries from before
     # the snapshot, so that a node that was away for a short time can catch up without a snapshot. A busy node writes
-    # one sooner: when the commands since the last one exceed both its size and 40 MB. A `snapshot_entries` above the
-    # default raises these 40 MB in proportion. A snapshot is always due when the log holds 160 MiB.
+    # one sooner: when the commands since the last one exceed both its size and 50 MB. A `snapshot_entries` above the
+    # default raises these 50 MB in proportion. A snapshot is always due when the log holds 160 MiB.
     snapshot_entries: Annotated[int, Meta(ge=1, le=1 << 40)] = 20_000
     log_retain_entries: Annotated[int, Meta(ge=0, le=1 << 40)] = 10_000
 

@@ -14,8 +14,8 @@ from raftbook.cluster.replication.storage.storage_space import DEFAULT_MARGIN_BY
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SNAPSHOT_ENTRIES: Final = 20_000
-REPLAY_BYTES: Final = 40_000_000
-"""About 600,000 orders. A start after a kill executes them in 3 s, and a snapshot takes about 1 s of processor time."""
+REPLAY_BYTES: Final = 50_000_000
+"""About 750,000 orders, which a start executes in 4 s. At full load, snapshots take 8 % of the processor time."""
 
 
 def replay_bytes(snapshot_entries: int) -> int:
