@@ -15,7 +15,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SNAPSHOT_ENTRIES: Final = 20_000
 REPLAY_BYTES: Final = 50_000_000
-"""About 750,000 orders, which a start executes in 4 s. At full load, snapshots take 8 % of the processor time."""
+"""About 750,000 orders. More slows a start after a kill. Less lowers the rate, since each snapshot takes time."""
 
 
 def replay_bytes(snapshot_entries: int) -> int:
