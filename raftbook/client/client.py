@@ -749,7 +749,8 @@ class RaftbookClient:
         while True:
             try:
                 channel: Literal["book", "l3"] = "book" if level == 2 else "l3"
-                async with self.at(answer.url).feed(channel, symbol, reconnect_timeout_s=READ_WAIT_S) as feed:
+                timeout_s = READ_WAIT_S if others else RECONNECT_TIMEOUT_S
+                async with self.at(answer.url).feed(channel, symbol, reconnect_timeout_s=timeout_s) as feed:
                     snapshot = await anext(feed, None)
                 break
             except (UnreachableError, ProblemError) as error:

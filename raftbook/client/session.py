@@ -46,6 +46,8 @@ MAX_OUTSTANDING: Final = 500
 LEAVE_S: Final = 1.0
 """How long to wait for the last answers of a node that is shutting down."""
 MAX_WAIT_S: Final = 60.0
+_EXPIRY_STEP_S: Final = 0.01
+"""Each search for overdue commands looks at all commands. So two searches are at least this far apart."""
 
 
 @dataclass(slots=True, eq=False)
@@ -237,7 +239,7 @@ class Session:
         self._streams.check_command(document)
         loop = self._task.get_loop()
         self._last_number += 1
-        entry = _Command(self._last_number, document, loop.create_future(), loop.time() + float(wait_s))
+        entry = _Command(self._last_number, document, loop.create_future(), loop.time() + max(0.0, float(wait_s)))
         if entry.deadline < self._expires_at:
             self._set_timer(entry.deadline)
         entry.future.add_done_callback(self._forget)
@@ -410,7 +412,8 @@ class Session:
                 was_sent = command.number in self._line.waiting
                 late = "no answer in time" if was_sent else f"it could not be sent in time: {self._problem}"
                 self._give_up(command, UnreachableError(late))
-        self._set_timer(min((command.deadline for command in commands if command.deadline > now), default=inf))
+        following = min((command.deadline for command in commands if command.deadline > now), default=inf)
+        self._set_timer(max(following, now + _EXPIRY_STEP_S))
 
     def _is_in_doubt(self, command: _Command) -> bool:
         return command.number in self._line.waiting or command.delivery.is_in_doubt

@@ -98,6 +98,12 @@ async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
         assert (await session.send({"op": "new", "client_order_id": "b"}))["status"] == "accepted"
 
 
+async def test_a_wait_that_is_no_number_ends():
+    async with asyncio.timeout(1), Session(ScriptedStreams(Connection())) as session:
+        with pytest.raises((OutcomeUnknownError, UnreachableError)):
+            await session.send({"op": "new"}, wait_s=float("nan"))
+
+
 async def test_each_command_ends_at_its_own_deadline():
     clock, waits_s, ended = asyncio.get_running_loop().time, (0.3, 0.1, 0.4, 0.2), []
     async with Session(ScriptedStreams(Connection())) as session:

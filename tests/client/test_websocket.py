@@ -56,23 +56,25 @@ async def test_each_message_is_there_with_its_last_byte(seed):
 
 
 @pytest.mark.parametrize(
-    "frames",
+    ("frames", "code"),
     [
-        b"\x81\1\xff",
-        b"\x81\x80",
-        b"\xc1\0",
-        b"\x83\0",
-        b"\x80\0",
-        b"\x01\0\x81\0",
-        b"\x01\1x\x80\x7f" + MAX_MESSAGE_BYTES.to_bytes(8),
+        pytest.param(b"\x81\1\xff", 1007, id="not UTF-8"),
+        pytest.param(b"\x81\x80", 1002, id="masked"),
+        pytest.param(b"\xc1\0", 1002, id="compressed"),
+        pytest.param(b"\x83\0", 1002, id="unknown"),
+        pytest.param(b"\x80\0", 1002, id="no first fragment"),
+        pytest.param(b"\x01\0\x81\0", 1002, id="no last fragment"),
+        pytest.param(b"\x89\x7e", 1002, id="a long ping"),
+        pytest.param(b"\x01\1x\x80\x7f" + MAX_MESSAGE_BYTES.to_bytes(8), 1009, id="too long"),
     ],
-    ids=["not UTF-8", "masked", "compressed", "unknown", "no first fragment", "no last fragment", "too long"],
 )
-async def test_an_invalid_frame_ends_the_connection(frames):
+async def test_an_invalid_frame_ends_the_connection(frames, code):
     client, server = connected()
     client.data_received(b"".join(server.data_to_send()) + b"\x81\1a" + frames)
     client.data_received(b"\x81\1b")
     assert (list(client.messages), client.transport.abort.call_count) == (["a"], 1)
+    server.receive_data(client.transport.write.call_args.args[0])
+    assert server.close_rcvd.code == code
 
 
 async def test_the_socket_is_not_read_while_nobody_takes_the_messages():

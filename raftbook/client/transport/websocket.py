@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConcurrencyError
+from websockets.frames import CloseCode
 
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """Far more than a book of a million orders needs."""
@@ -23,6 +24,11 @@ _FIRST_FRAMES: Final = frozenset({0x81, 0x82, 0x01, 0x02})
 _LATER_FRAMES: Final = frozenset({0x80, 0x00})
 _PING_AND_PONG: Final = (0x89, 0x8A)
 _CLOSE: Final = 0x88
+_CLOSE_CODES: Final = {
+    ValueError: CloseCode.PROTOCOL_ERROR,
+    UnicodeDecodeError: CloseCode.INVALID_DATA,
+    OverflowError: CloseCode.MESSAGE_TOO_BIG,
+}
 _LENGTH_OF_16_BITS: Final = 126
 _LENGTH_OF_64_BITS: Final = 127
 
@@ -80,8 +86,10 @@ class WebSocket(ClientConnection):
         is_behind = len(self.messages) > MAX_UNREAD
         try:
             self._partial += data[self._read_frames(data) :]
-        except ValueError:
+        except (ValueError, OverflowError) as error:
             self._has_ended = True
+            self.protocol.fail(_CLOSE_CODES[type(error)], str(error))
+            self.send_data()
             self.transport.abort()
         if is_behind and not (self._is_paused or self._has_ended):
             self._is_paused = True
@@ -89,19 +97,19 @@ class WebSocket(ClientConnection):
         self._wake()
 
     def _read_frames(self, data: bytes) -> int:
-        """Returns where the last whole frame ends. Raises ValueError for an invalid frame."""
+        """Returns where the last whole frame ends. Raises an error of _CLOSE_CODES for an invalid frame."""
         at, size, self._needed = 0, len(data), 0
         while (begin := at + 2) <= size and not self._has_ended:
             kind, length = data[at], data[at + 1]
             if length >= _LENGTH_OF_16_BITS:
-                if length > _LENGTH_OF_64_BITS:
-                    raise ValueError("a server must not mask its frames")
+                if length > _LENGTH_OF_64_BITS or kind not in self._expected:
+                    raise ValueError("the frame is masked, or too long for its kind")
                 begin += 2 if length == _LENGTH_OF_16_BITS else 8
                 if begin > size:
                     break
                 length = data[at + 2] << 8 | data[at + 3] if begin == at + 4 else int.from_bytes(data[at + 2 : begin])
             if length + len(self._fragments) > MAX_MESSAGE_BYTES:
-                raise ValueError("the message is too long")
+                raise OverflowError("the message is too long")
             if (end := begin + length) > size:
                 self._needed = end - at
                 break

@@ -177,8 +177,10 @@ export class Stream {
     };
     socket.onmessage = ({ data }) => {
       if (socket !== this.#socket) return;
-      this.#heardAt = performance.now();
-      this.#receive(JSON.parse(data));
+      const message = JSON.parse(data);
+      // A node tells of the cluster even if nothing from this page reaches it.
+      if (message.type !== "cluster") this.#heardAt = performance.now();
+      this.#receive(message);
     };
     socket.onclose = ({ code }) => {
       clearTimeout(overdue);

@@ -33,6 +33,7 @@ export class ClusterView {
   #body = byId("node-rows");
   /** @type {Map<string, Row>} */
   #rows = new Map();
+  #verdicts = 0;
   #askedAt = Number.NEGATIVE_INFINITY;
   #comparedAt = Number.NEGATIVE_INFINITY;
   #toldAt = Number.NEGATIVE_INFINITY;
@@ -184,12 +185,14 @@ export class ClusterView {
     if (!isSeen || performance.now() - this.#askedAt < COMPARE_INTERVAL_MS) return;
     this.#askedAt = performance.now();
     const index = Math.min(...up.map((member) => known(member.applied_index)));
+    const verdicts = this.#verdicts;
     const digests = await Promise.all(
       up.map(async ({ id }) => {
         const answer = await this.#api.getFrom(known(this.#nodes.byId(id)), `/v1/node?digest_at=${index}`).catch(() => null);
         return { id, digest: answer?.document.digest_at?.digest ?? null };
       }),
     );
+    if (verdicts !== this.#verdicts) return; // A newer one is shown.
     const result = compareDigests(index, digests);
     if (result.state === "unknown" && performance.now() - this.#comparedAt < STANDS_MS) return;
     this.#comparedAt = performance.now();
@@ -207,6 +210,7 @@ export class ClusterView {
   /** @param {{state: string}} result @param {string} text */
   #showAgreement({ state }, text) {
     this.#agreed = null;
+    this.#verdicts += 1;
     byId("agreement").dataset.state = state;
     setText(byId("agreement-text"), text);
   }
