@@ -30,7 +30,7 @@ from raftbook.vocabulary import (
     split_entry,
 )
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.command_bytes import first_level
+from raftbook.vocabulary.command_bytes import field_counts, first_level
 from raftbook.vocabulary.commands import (
     COMMAND_CLASSES,
     AddAsset,
@@ -973,11 +973,24 @@ def as_it_stands(event):
     return plain(fields)
 
 
+LENGTHS = {
+    NewOrder: range(14, 24),
+    AddInstrument: (13, 19, 20, 23, 24, 25),
+    AddNode: (6, 7),
+    SetLimits: (9, 10),
+    AddQuestion: (10, 12),
+    SettleQuestion: (4, 5),
+    CorrectTrade: (17, 23),
+    CorrectSettlement: (4, 5),
+    CorrectQuestion: (5, 7),
+    PayDividend: (6, 7),
+}
+
+
 def without_later_fields(command):
     if isinstance(command, NewList):
         return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
-    lengths = {NewOrder: range(14, 24), AddInstrument: (13, 19, 20, 23, 24, 25), AddNode: (6, 7), SetLimits: (9, 10)}
-    return shortened(command, lengths.get(type(command), [len(command)]))
+    return shortened(command, LENGTHS.get(type(command), [len(command)]))
 
 
 def shortened(fields, lengths):
@@ -1031,6 +1044,8 @@ def test_a_refusal_repeats_the_later_fields_of_its_command_only_if_they_are_set(
 
 def test_the_naive_form_knows_every_command():
     assert list(COMMAND_TYPES) == list(COMMAND_CLASSES)
+    grown = {kind: len(kind._fields) for kind in COMMAND_CLASSES if len(field_counts(kind)) > 1}
+    assert {ReplaceOrder: 9} | {kind: lengths[-1] for kind, lengths in LENGTHS.items()} == grown
 
 
 def written(write, value):
