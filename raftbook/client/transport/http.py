@@ -74,7 +74,7 @@ def leaves_doubt(error: BaseException) -> bool:
 
 
 def cause_of(error: BaseException) -> str:
-    is_worded = isinstance(error, RaftbookError | UnusableError | asyncio.CancelledError)
+    is_worded = isinstance(error, RaftbookError | UnusableError) or error.args == (GIVE_UP,)
     return str(error) if is_worded else f"{type(error).__name__}: {error}"
 
 
