@@ -384,9 +384,13 @@ def kind_of(event: bytes) -> int:
     return event[3] if event[0] == _ARRAY_16 else event[1]
 
 
+def may_have_broken_trade(raw: bytes) -> bool:
+    return raw.find(array_head(len(TradeBroken.__struct_fields__)) + encode_plain(TRADE_BROKEN)) >= 0
+
+
 def broken_trades_in(raw: bytes, count: int) -> list[TradeBroken]:
     """Those among these events. Nearly always, one search of the bytes shows that there are none."""
-    if raw.find(array_head(len(TradeBroken.__struct_fields__)) + encode_plain(TRADE_BROKEN)) < 0:
+    if not may_have_broken_trade(raw):
         return []
     found = [event for event in split_events(raw, count) if kind_of(event) == TRADE_BROKEN]
     return [event for event in decode_events(b"".join(found), len(found)) if isinstance(event, TradeBroken)]

@@ -97,7 +97,7 @@ def _use(usage: Json, limit: str) -> int:
 def about_archive(old: int, new: int) -> list[str]:
     """What the step between these two levels does to ended instruments, and to instances of earlier releases."""
     warning = (
-        "Participants' instances of releases before 0.6.0 stop whenever a trade is busted, and get no trades of "
+        "Participants' instances of releases before 0.6.0 skip some checks after a bust, and get no trades of "
         "ended instruments. They load every instrument that was ever listed, so in time they fail to start. Ask "
         "participants to install this release, which opens their folders."
     )
