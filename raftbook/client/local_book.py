@@ -253,7 +253,8 @@ class LiveBook(LocalBook):
         finally:
             self._waiters.remove(waiter)
         if not has_changed:
-            await self._task
+            if not self._task.cancelled():
+                await self._task
             raise UnreachableError(f"the feed of {self.symbol} has ended: it was closed, or its client was")
 
     async def changes(self) -> AsyncIterator[Self]:

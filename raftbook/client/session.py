@@ -23,6 +23,7 @@ from raftbook.client.arguments import CommandLike, as_document
 from raftbook.client.order_lines import Line
 from raftbook.client.pending import PendingCommands
 from raftbook.client.submitting import (
+    ANSWER_S,
     ATTEMPT_WAIT_S,
     Delivery,
     fetch_earlier_copies,
@@ -46,6 +47,7 @@ MAX_OUTSTANDING: Final = 500
 LEAVE_S: Final = 1.0
 """How long to wait for the last answers of a node that is shutting down."""
 MAX_WAIT_S: Final = 60.0
+_WATCH_STEP_S: Final = 0.25
 _EXPIRY_STEP_S: Final = 0.01
 """Each search for overdue commands looks at all commands. So two searches are at least this far apart."""
 
@@ -310,20 +312,37 @@ class Session:
         """Sends and receives until the connection breaks or the session leaves the node."""
         self.url = line.connection.url
         sending, receiving = asyncio.create_task(self._send(line)), asyncio.create_task(line.read())
+        tasks = sending, receiving, asyncio.create_task(self._watch(line))
         try:
             await asyncio.wait((sending, receiving, line.left), return_when=asyncio.FIRST_COMPLETED)
             if line.left.done():
                 self._problem = line.left.result()
                 await asyncio.wait((receiving,), timeout=LEAVE_S)
         finally:
-            sending.cancel()
-            receiving.cancel()
-            results = await asyncio.gather(sending, receiving, return_exceptions=True)
+            for task in tasks:
+                task.cancel()
+            results = await asyncio.gather(*tasks, return_exceptions=True)
         for result in results:
             if isinstance(result, StreamEndedError):
                 self._problem = str(result)
             elif isinstance(result, Exception):
                 raise result
+
+    async def _watch(self, line: Line[_Command]) -> None:
+        """Leaves a node that hangs, while its commands are still valid. Pings would notice it too late.
+
+        It stays if leaving would cancel orders or put a command in doubt. It counts its own steps, since the program
+        may have blocked the loop.
+        """
+        oldest, silent_s = None, 0.0
+        while len(self._streams.nodes) > 1 and self._cancel_on_disconnect is None:
+            await asyncio.sleep(_WATCH_STEP_S)
+            before, oldest = oldest, next(iter(line.waiting), None)
+            silent_s = silent_s + _WATCH_STEP_S if oldest is not None and oldest == before else 0.0
+            is_late = silent_s >= ATTEMPT_WAIT_S + ANSWER_S
+            if is_late and all(may_be_repeated(command.document) for command in line.waiting.values()):
+                line.connection.abort()
+                return
 
     async def _send(self, line: Line[_Command]) -> None:
         """It first waits for the commands that the client has left at other nodes, and leaves one that cannot tell."""

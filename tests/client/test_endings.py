@@ -56,6 +56,9 @@ class Connection:
     async def close(self):
         pass
 
+    def abort(self):
+        self.incoming.put_nowait(StreamEndedError("aborted"))
+
 
 class ScriptedStreams(Streams):
     """Opens what was scripted, in order: a connection, or an exception."""
@@ -96,6 +99,23 @@ async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
             session.send({"op": "new", "client_order_id": "a", "quantity": object()})
         connection.incoming.put_nowait(report(1))
         assert (await session.send({"op": "new", "client_order_id": "b"}))["status"] == "accepted"
+
+
+@pytest.mark.parametrize(
+    ("op", "nodes", "account", "leaves"),
+    [("new", 2, None, True), ("replace", 2, None, False), ("new", 1, None, False), ("new", 2, "alice", False)],
+)
+async def test_a_session_leaves_a_hanging_node_in_time_if_that_does_no_harm(op, nodes, account, leaves):
+    streams = ScriptedStreams(first := Connection(), second := Connection())
+    streams.nodes = Nodes(["http://n1", "http://n2"][:nodes])
+    async with Session(streams, cancel_on_disconnect=account) as session:
+        answer = session.send({"op": op, "client_order_id": "a"})
+        await asyncio.sleep(3.4)
+        assert not second.sent
+        await asyncio.sleep(0.6)
+        assert len(second.sent) == leaves
+        (second if leaves else first).incoming.put_nowait(report(1))
+        assert (await answer)["status"] == "accepted"
 
 
 async def test_a_wait_that_is_no_number_ends():

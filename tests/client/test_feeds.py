@@ -118,6 +118,13 @@ async def test_a_feed_begins_behind_what_was_seen_elsewhere(client, nodes):
         assert feed.position == 5
 
 
+async def test_a_closed_book_says_so_and_cancels_nobody(client):
+    async with client.local_book("ACME") as book:
+        pass
+    with pytest.raises(UnreachableError, match="it was closed"):
+        await book.changed()
+
+
 async def test_updates_are_merged_at_the_wish_of_the_subscriber(client, nodes):
     async with client.local_book("ACME", interval_ms=50) as book:
         for command in numbered(5):
