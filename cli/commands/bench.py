@@ -132,7 +132,7 @@ def bench(
         chosen = choose_scenarios(clusters, scenarios or [], rates or []) if "cluster" in subjects else []
     except ConfigError as error:
         raise WrongUsageError(str(error)) from error
-    if chosen:
+    if chosen or {"participants", "history"} & {*subjects}:
         encoded_histogram([1.0])  # Fails before anything is measured if HdrHistogram is missing.
     if against_engine:
         if instead:

@@ -556,7 +556,7 @@ let away = null;
 stream.state.subscribe((state) => {
   showBanner("connection", showConnection(state, nodes, stream.underWay, credentials.key));
   if (state.phase === "moving" && away === null) {
-    away = { node: state.previous, reason: state.reason, at: performance.now() };
+    away = { node: state.previous, reason: state.reason, at: state.lostAt ?? performance.now() };
   } else if (state.phase === "live" && state.latencyMs !== null && state.staleSince === null && away !== null) {
     const seconds = ((performance.now() - away.at) / 1_000).toFixed(1);
     const where = away.node === state.node ? `Back at ${nameOf(known(state.node))}` : `Moved to ${nameOf(known(state.node))}`;

@@ -65,6 +65,8 @@ type StreamState = {
   latencyMs: number | null;
   staleSince: number | null;
   unreachable?: boolean;
+  /** When the last node fell silent, by `performance.now()`. */
+  lostAt?: number;
 };
 
 // --- Feeds, as docs/reference/websocket.md describes them ----------------------------------------------------------------

@@ -100,11 +100,12 @@ export class Stream {
    */
   move(reason, node = null) {
     const previous = this.#nodes.current;
+    const lostAt = this.#silentSince;
     this.#drop();
     if (node === null) this.#nodes.moveOn();
     else this.#nodes.use(node);
     this.#attempts = 0;
-    this.#setState({ phase: "moving", previous, reason, latencyMs: null });
+    this.#setState({ phase: "moving", lostAt, previous, reason, latencyMs: null });
     this.#connect();
   }
 
@@ -234,6 +235,7 @@ export class Stream {
   /** @param {string} reason @param {{stay?: boolean}} [options] */
   #lost(reason, { stay = false } = {}) {
     const previous = this.#nodes.current;
+    const lostAt = this.#silentSince;
     this.#drop();
     if (!stay) this.#nodes.moveOn();
     this.#attempts += 1;
@@ -247,9 +249,15 @@ export class Stream {
       previous: moving ? this.state.value.previous : previous,
       reason: moving ? this.state.value.reason : reason,
       unreachable: rounds > 0,
+      lostAt,
       latencyMs: null,
     });
     this.#retryTimer = setTimeout(() => this.#connect(), pause);
+  }
+
+  /** When the node fell silent, if a ping has no answer; else now. */
+  get #silentSince() {
+    return Math.max(this.#heardAt, this.#pingSentAt ?? performance.now());
   }
 
   get #failedRounds() {
@@ -279,8 +287,7 @@ export class Stream {
     this.#giveUpOverdue();
     if (this.#socket?.readyState !== WebSocket.OPEN) return;
     // Only an unanswered ping counts: the timers of a hidden page may pause for a minute.
-    const silentSince = Math.max(this.#heardAt, this.#pingSentAt ?? Number.POSITIVE_INFINITY);
-    if (performance.now() - silentSince > SILENCE_LIMIT_MS) this.#lost("does not answer");
+    if (performance.now() - this.#silentSince > SILENCE_LIMIT_MS) this.#lost("does not answer");
     else if (this.#pingSentAt === null) this.#ping();
     // The page may have learned of other nodes meanwhile.
     const { staleSince } = this.state.value;
