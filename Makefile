@@ -92,7 +92,7 @@ docs-serve: $(VENV)/ready
 bench: $(VENV)/ready
 	$(BIN)/raftbook bench $(BENCH)
 
-# Measures for about ten minutes, and writes the figures of capacity.md and the README. Needs `make compiled`, etcd and
+# Measures for about 15 minutes, and writes the figures of capacity.md and the README. Needs `make compiled`, etcd and
 # PostgreSQL. FIGURES=again compares a second run with them, FIGURES=render only writes them; see docs/benchmarks.md.
 figures: $(VENV)/ready
 	$(BIN)/python -m tools.figures $(FIGURES)

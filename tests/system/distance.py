@@ -1,4 +1,4 @@
-"""Measures three real nodes that are far apart, and prints the table of docs/operating/distance.md.
+"""Measures three real nodes that are far apart. `make figures` uses it for docs/operating/distance.md.
 
 A proxy delays each connection between two nodes. The client is next to the node that it uses. Nodes take their
 settings from variables such as RAFTBOOK_RAFT_ELECTION_TIMEOUT_MIN_S, if these are set.
@@ -20,9 +20,11 @@ from typing import NamedTuple
 
 from raftbook.client import RaftbookClient
 from raftbook.trials.processes.local_cluster import run_until_ended
+from raftbook_bench.kit.measurement import milliseconds
 from tests.support.tcp_proxy import TcpProxy
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
+ROUND_TRIPS_MS = (1, 40, 150)
 ORDERS_PER_S = 20
 RETRANSMISSION_S = 0.2
 """Linux sends a lost segment again after a round trip and at least this time, unless later ones show the loss."""
@@ -64,11 +66,14 @@ class Figures(NamedTuple):
     elections: int
     failovers_s: list[float]
 
-    def row(self, network: Network) -> str:
-        medians = [median(times_s) for times_s in (self.at_leader_s, self.at_follower_s)]
-        times_s = (*medians, max(self.at_leader_s + self.at_follower_s))
-        cells = [f"{1000 * time_s:.{int(time_s < 0.01)}f} ms" for time_s in times_s]
-        return f"| {network} | {' | '.join(cells)} | {self.elections} | {median(self.failovers_s):.1f} s |"
+    def summary(self) -> dict[str, float]:
+        return {
+            "at_leader_ms": milliseconds(median(self.at_leader_s)),
+            "at_follower_ms": milliseconds(median(self.at_follower_s)),
+            "slowest_ms": milliseconds(max(self.at_leader_s + self.at_follower_s)),
+            "elections": self.elections,
+            "failover_ms": milliseconds(median(self.failovers_s)),
+        }
 
 
 async def latencies_s(url: str, seconds: float) -> list[float]:
@@ -133,18 +138,18 @@ def positive(text: str) -> int:
 
 async def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--round-trip-ms", type=positive, nargs="+", default=[1, 40, 150])
+    parser.add_argument("--round-trip-ms", type=positive, nargs="+", default=ROUND_TRIPS_MS)
     parser.add_argument("--seconds", type=positive, default=5, help="of orders at the leader, and at a follower")
     parser.add_argument("--failovers", type=positive, default=5)
     options = parser.parse_args()
-    print("| round trip between nodes | order at the leader | at a follower | slowest order | elections | failover |")
-    print("|---|---:|---:|---:|---:|---:|")
     for round_trip_ms in options.round_trip_ms:
         for jitter, loss in ((0.0, 0.0), (0.25, 0.0), (0.25, 0.01)):
             network = Network(round_trip_ms / 1000, jitter, loss)
             with tempfile.TemporaryDirectory(prefix="raftbook-distance-", ignore_cleanup_errors=True) as folder:
                 figures = await measure(Path(folder), network, seconds=options.seconds, failovers=options.failovers)
-            print(figures.row(network), flush=True)
+            print(
+                f"{network}:", ", ".join(f"{name} {value:g}" for name, value in figures.summary().items()), flush=True
+            )
 
 
 if __name__ == "__main__":

@@ -15,4 +15,5 @@ async def test_no_order_is_faster_than_the_network(tmp_path):
     figures = await measure(tmp_path, network, seconds=0.25, failovers=1)
 
     assert min(figures.at_leader_s + figures.at_follower_s + figures.failovers_s) >= 0.03
-    assert figures.row(network).startswith("| 40 ms, 25 % jitter, 1 % loss | ")
+    assert figures.summary()["at_follower_ms"] >= 60
+    assert str(network) == "40 ms, 25 % jitter, 1 % loss"

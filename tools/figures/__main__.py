@@ -1,6 +1,6 @@
 """Measures this machine, and writes the figures of the manual and the README. `make figures FIGURES=ACTION` runs it.
 
-    measure   measures for about ten minutes, stores the results, and writes the pages
+    measure   measures for about 15 minutes, stores the results, and writes the pages
     render    writes the pages from the stored results
     again     measures, and shows which figures lie outside the stored ranges; it changes no page
     trial     only checks that all parts work; it writes its pages into build/figures

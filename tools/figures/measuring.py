@@ -13,18 +13,20 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from importlib.machinery import EXTENSION_SUFFIXES
+from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
 import hatch_build
 from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, run_until_ended
-from raftbook_bench import cluster, engine, fix, following, history, neighbours, recovery
+from raftbook_bench import age, cluster, engine, fix, following, history, neighbours, participants, recovery
 from raftbook_bench.kit.measurement import Bench, Measurement, describe_machine, medians
 from tests.support.postgres import INITDB, postgres
+from tests.system import distance
 from tools.figures.pages import RESULTS, Results
 
-FULL: Final[Mapping[str, Any]] = {"seconds": 10.0, "trades": 500_000, "runs": 3}
+FULL: Final[Mapping[str, Any]] = {"seconds": 10.0, "trades": 500_000, "runs": 3, "days": 1_000}
 TRIAL: Final[Mapping[str, Any]] = {
     "seconds": 0.2,
     "trades": 10_000,
@@ -34,6 +36,8 @@ TRIAL: Final[Mapping[str, Any]] = {
     "repetitions": 1,
     "resting_orders": 2_000,
     "backlog": 3_000,
+    "participants": 5,
+    "days": 2,
 }
 _LONGEST_PART_S: Final = 1_200.0
 _MOST_BUSY_PERCENT: Final = 10
@@ -61,6 +65,17 @@ async def _engine(bench: Bench) -> list[Measurement]:
     return [*medians([engine.measure_plain_calls(short) for _ in range(bench.runs)]), engine.measure_memory(bench)]
 
 
+async def _distance(bench: Bench) -> list[Measurement]:
+    measured: list[Measurement] = []
+    how = f"{bench.seconds / 2:g} s of orders at each place, and {bench.runs} failovers"
+    for round_trip_ms, faults in product(distance.ROUND_TRIPS_MS, ((), (0.25, 0.01))):
+        network, folder = distance.Network(round_trip_ms / 1000, *faults), bench.folder / str(len(measured))
+        bench.announce(str(network))
+        found = await distance.measure(folder, network, seconds=bench.seconds / 2, failovers=bench.runs)
+        measured.append(Measurement(str(network), how, found.summary()))
+    return measured
+
+
 _FAILURES: Final = (
     "failover under load",
     "failover, leader hangs",
@@ -72,12 +87,15 @@ PARTS: Final[Mapping[str, Callable[[Bench], Awaitable[list[Measurement]]]]] = {
     "rate": lambda bench: _beside_etcd(bench, "512 outstanding"),
     "latency": lambda bench: _beside_etcd(bench, "one at a time"),
     "lasting": _lasting,
+    "participants": participants.measure_participants,
     "fix": fix.measure_fix,
     "failures": lambda bench: recovery.measure_recovery(bench._replace(seconds=bench.seconds / 10), _FAILURES),
     "mass events": neighbours.measure_mass_events,
     "copy": _copy,
     "history": lambda bench: history.measure_history(bench._replace(trades=bench.trades // 5)),
     "engine": _engine,
+    "age": age.measure_age,
+    "distance": _distance,
 }
 """Each has its own nodes and its own folder."""
 

@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
+from raftbook_bench import participants
 from raftbook_bench.kit.measurement import three_digits
 
 Results: TypeAlias = dict[str, Any]
@@ -19,7 +20,7 @@ Place: TypeAlias = tuple[str, str]
 """A part of a run, and one of its measurements."""
 
 RESULTS: Final = "docs/operating/figures.json"
-PAGES: Final = ("docs/operating/capacity.md", "README.md")
+PAGES: Final = ("docs/operating/capacity.md", "README.md", "docs/operating/distance.md")
 BLOCK: Final = re.compile(r"^(<!-- make figures: (?!end)(.+) -->)$(?s:.*?)^(<!-- make figures: end -->)$", re.MULTILINE)
 
 _FORMATS: Final = {"JSON": "", "binary": ", binary"}
@@ -28,7 +29,14 @@ _LATENCY: Final = {name: ("latency", f"one at a time at the leader{end}, to etcd
 _LASTING: Final = ("lasting", "a lasting run at the leader")
 _KILLED: Final = ("failures", "failover under load")
 _COPY: Final = ("copy", "a follower copies trades")
-_UNITS: Final = {"_per_s$|_to_": "", "_us_": " µs", "_ms$": " ms", "_s$": " s", "_mib$": " MiB", "bytes": " bytes"}
+_UNITS: Final = {
+    "_per_s$|_to_|elections": "",
+    "_us_": " µs",
+    "_ms$": " ms",
+    "_s$": " s",
+    "_mib$": " MiB",
+    "bytes": " bytes",
+}
 """The name of a figure has its unit. The first pattern that it matches counts."""
 
 
@@ -196,9 +204,58 @@ def _mass_events(of: Figures) -> str:
     return _table(("mass event", "pause, as processor time of a node"), *rows)
 
 
+def _participants(of: Figures, write: Callable[[Place, str], str]) -> list[tuple[str, str]]:
+    alone, watching, shown = (("participants", name) for name in participants.STEPS)
+    books = f"{of.size(shown, 'participants')} participants' books show it"
+    return [
+        (
+            f"orders a second of {of.size(alone, 'participants')} Python clients in one process",
+            write(alone, "orders_per_s"),
+        ),
+        ("the same, each with a live book and its own orders", write(watching, "orders_per_s")),
+        (
+            f"from an order until {books}, at {of.size(shown, 'orders_per_s')} orders a second, p50",
+            of.plain(shown, "p50_ms"),
+        ),
+        ("the same, p99", of.plain(shown, "p99_ms")),
+    ]
+
+
+def _each_measurement(of: Figures, part: str, title: str, **titles: str) -> str:
+    """A row for each measurement of the part, and a column for each figure in `titles`."""
+    rows = [(name, *(of.plain((part, name), figure) for figure in titles)) for name in of.results["parts"][part]]
+    return _table((title, *titles.values()), *rows)
+
+
+def _age(of: Figures) -> str:
+    return _each_measurement(
+        of,
+        "age",
+        "",
+        memory_mib="memory",
+        start_s="start after a clean stop",
+        ranking_ms="ranking of ten accounts",
+        longest_pause_ms="longest pause for a read",
+    )
+
+
+def _distance(of: Figures) -> str:
+    return _each_measurement(
+        of,
+        "distance",
+        "round trip between nodes",
+        at_leader_ms="order at the leader",
+        at_follower_ms="at a follower",
+        slowest_ms="slowest order",
+        elections="elections",
+        failover_ms="failover",
+    )
+
+
 def _readme(of: Figures) -> str:
     others = _table(
         ("", ""),
+        *_participants(of, of.plain),
         (f"orders a second, as the mean of {_lasting_load(of)}", of.plain(_LASTING, "orders_per_s")),
         ("all three nodes restart after that run, a rest and a clean stop", of.plain(_LASTING, "restart_s")),
         ("the same after a kill", of.plain(_LASTING, "restart_after_kill_s")),
@@ -219,6 +276,9 @@ TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "copy": _copy,
     "engine": _engine,
     "mass events": _mass_events,
+    "participants": lambda of: _table(("", ""), *_participants(of, of.ranged)),
+    "age": _age,
+    "distance": _distance,
     "readme": _readme,
 }
 
