@@ -216,19 +216,23 @@ def frame(message: FromNode | FromHistory | list[str] | TermGroups | Items | str
 
 
 class Frames:
-    """Takes bytes as they come, and gives the bodies of whole frames."""
+    """Takes bytes as they come, and gives the bodies of whole frames. It copies each byte once."""
 
     def __init__(self) -> None:
-        self._waiting = bytearray()
+        self._pieces: list[memoryview] = []
+        self._missing_bytes = _LENGTH_BYTES
+        self._is_in_body = False
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        waiting = self._waiting
-        waiting += data
-        at = 0
-        while len(waiting) >= at + _LENGTH_BYTES:
-            end = at + _LENGTH_BYTES + int.from_bytes(waiting[at : at + _LENGTH_BYTES], "big")
-            if len(waiting) < end:
-                break
-            yield bytes(waiting[at + _LENGTH_BYTES : end])
-            at = end
-        del waiting[:at]
+        rest = memoryview(data)
+        while len(rest) >= self._missing_bytes:
+            whole = b"".join([*self._pieces, rest[: self._missing_bytes]])
+            self._pieces, rest = [], rest[self._missing_bytes :]
+            if self._is_in_body:
+                self._is_in_body, self._missing_bytes = False, _LENGTH_BYTES
+                yield whole
+            else:
+                self._is_in_body, self._missing_bytes = True, int.from_bytes(whole, "big")
+        if rest:
+            self._pieces.append(rest)
+            self._missing_bytes -= len(rest)
