@@ -18,6 +18,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import fields
 
+from raftbook.engine import is_compiled
 from raftbook.formats.json import answers
 from raftbook.serving.doors.v1.http import answers as http_answers
 from raftbook.serving.group.ranking import Ranking, Standing
@@ -166,6 +167,8 @@ def update(file: Path, text: str) -> None:
 
 
 def main() -> None:
+    if is_compiled():
+        sys.exit("this checkout is compiled, which hides the types of its sources; run `make interpreted` first")
     written, _, _ = DOCUMENTS.read_text(encoding="utf-8").partition(GENERATED_BELOW)
     update(DOCUMENTS, formatted(f"{written}{GENERATED_BELOW}\n{types()}"))
 
