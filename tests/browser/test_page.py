@@ -449,6 +449,22 @@ async def test_an_idle_page_asks_nothing_and_still_shows_a_value_that_others_cha
     await expect(page.locator("#worth dd")).to_have_text("70.00 USD")
 
 
+async def test_the_silence_of_a_hanging_node_counts_as_time_offline(pages: Pages, cluster):
+    pages.may_lose_nodes = True
+    leader = await cluster.wait_for_leader(deadline_s=30)
+    follower = "n2" if leader == "n1" else "n1"
+    page = await pages.open(follower, account="watcher")
+    await expect(page.locator("#agreement-text")).to_contain_text("3 of 3 nodes agree")
+    cluster.pause(follower)
+    try:
+        # The page leaves a node after five seconds of silence.
+        told = re.compile(rf"{follower} does not answer\. The page was offline for ([5-9]|\d\d+)\.\d s")
+        await expect(page.locator("#toasts")).to_contain_text(told, timeout=30_000)
+    finally:
+        cluster.resume(follower)
+    await expect(page.locator("#agreement-text")).to_contain_text("3 of 3 nodes agree")
+
+
 async def test_when_the_leader_dies_the_page_goes_on_and_nothing_is_lost_or_doubled(pages: Pages, http, cluster):
     pages.may_lose_nodes = True
     leader = await cluster.wait_for_leader(deadline_s=30)
