@@ -1,12 +1,16 @@
-"""The rules that hold at every door. A door turns bytes into commands and answers into bytes; the rest is here.
+"""The desk enforces the rules that all client protocols share: keys, roles, accounts, rates and deadlines.
 
-desk             what a door talks to: a Desk, and a Visit for each connection
-node_desk        those of a node
-caller           who is calling: its key, role, accounts and rate; keys checks its proof
-request          a command and its answer
-reception        how commands enter the node: joining, draining, deadlines
-disclosure       what a caller may see of a report; report_warnings and order_warnings add what was perhaps not meant
-reads            what a door may read; it asks raftbook.queries about the state
-order_pasts      what happened to orders, from the history; list_pasts: the same for lists
-feeds/           sends the feeds to connections
+A door, which is the code for one protocol, only turns bytes into commands and answers into bytes.
+
+    desk             the interface for doors: one Desk, and a Visit for each connection
+    node_desk        a node's implementation of both
+    caller           a client's identity, rights and rate limits
+    keys             checks tokens and signatures
+    request          a command and its answer
+    reception        passes commands to the node, and answers them by their deadlines
+    disclosure       removes other accounts' private data from reports
+    report_warnings  warns of likely mistakes in commands; order_warnings does so for orders
+    reads            the read-only view of a node, whose state doors pass to raftbook.queries
+    order_pasts      looks up orders in the history; list_pasts does so for order lists
+    feeds/           sends the feeds to connections
 """

@@ -1,4 +1,4 @@
-"""An archived book keeps no trades, so the history answers for them."""
+"""Reads the latest trades of an archived instrument from the history, since its book no longer keeps them."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Who sends a request, or has a connection, and what this caller may do."""
+"""The identity of a client, and the checks of its rights and rate limits."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 
 
 class Rules:
-    """What holds for all callers of a desk. A limit of 0 means no limit.
+    """The rate limits and the key lookup that all callers of a desk share. A limit of 0 means no limit.
 
     `current` returns the latest record of a key, or raises a 401 problem. Without it, no keys are required.
     """
@@ -36,9 +36,10 @@ class Rules:
 
 
 class Caller:
-    """If no keys are required, a caller may do everything. Otherwise it may do nothing until it has signed in.
+    """The client behind a request or a connection: its address, its API key and its rights.
 
-    The checks raise a 401, 403 or 429 problem.
+    If no keys are required, a caller may do everything. Otherwise it may do nothing until it has signed in. The checks
+    raise a 401, 403 or 429 problem.
     """
 
     def __init__(self, rules: Rules, address: str) -> None:
@@ -49,18 +50,18 @@ class Caller:
 
     @property
     def name(self) -> str:
-        """Its key, or else its address."""
+        """The id of the caller's key, or its address if it has not signed in."""
         return self.address if self.record is None else self.record.key_id
 
-    # Its key.
+    # Authentication.
 
     def sign_in(self, record: KeyRecord) -> None:
-        """`record` is a key that the caller has proved to have; see keys.py. Counts a request for that key."""
+        """Gives the caller a key that keys.py has verified, and counts one request against the key's rate limit."""
         self.rules.of_keys.take(record.key_id)
         self.record = record
 
     def sign_in_connection(self, record: KeyRecord) -> None:
-        """Like `sign_in`, but only the requests that follow count."""
+        """Like `sign_in`, but does not count as a request."""
         self.record = record
 
     @property
@@ -76,24 +77,24 @@ class Caller:
         if self.record is not None and self.rules.current is not None:
             self.record = self.rules.current(self.record)
 
-    # How often it asks.
+    # Rate limits.
 
     def count_request(self) -> None:
-        """Counts a request on a connection. The key is looked up again for each."""
+        """Counts one request of a connection against the rate limits, and checks that the key is still valid."""
         self.rules.of_addresses.take(self.address)
         if self.record is not None:
             self.check_current()
             self.rules.of_keys.take(self.record.key_id)
 
     def count_more(self, count: int) -> None:
-        """Counts further requests that came with a counted one, even beyond the limits."""
+        """Charges `count` extra requests to the rate limits. It never raises, even if this overdraws them."""
         if count > 0:
             self.rules.of_addresses.charge(self.address, count)
             if self.record is not None:
                 self.rules.of_keys.charge(self.record.key_id, count)
 
     def count_batch(self, size: int) -> None:
-        """Counts the commands of a request that was counted as one when it began to arrive.
+        """Charges a batch of `size` commands to the rate limits. One was already counted when the request began.
 
         A batch may overdraw the rate, unless another one has done so meanwhile. Otherwise a client could begin many
         requests, and only then send their bodies.
@@ -105,15 +106,15 @@ class Caller:
             self.count_more(size - 1)
 
     def count_orders(self, command: object) -> None:
-        """Call this for a command that was counted as one request. A list counts once for each of its orders."""
+        """Charges an order list one request per order. The command itself must already have been counted once."""
         if isinstance(command, NewList):
             self.count_more(len(command.orders) - 1)
 
-    # What it may do.
+    # Authorization.
 
     @property
     def is_unrestricted(self) -> bool:
-        """Whether `count_request` and `check_command` pass everything."""
+        """Whether `count_request` and `check_command` can be skipped, since no keys or rate limits apply."""
         return self.rules.current is None and not self.rules.of_addresses.is_set
 
     @property
@@ -153,7 +154,10 @@ class Caller:
             )
 
     def accounts_for(self, account: str | None) -> tuple[str, ...] | None:
-        """The accounts that an answer may have: `account`, or all of the caller's key. None means every account."""
+        """Returns the accounts that an answer may cover, or None for every account.
+
+        These are `account`, which the key must allow, or by default all accounts of the caller's key.
+        """
         self.check_has_key()
         if account is not None:
             self.check_account(account)
@@ -176,7 +180,7 @@ class Caller:
 
 
 class JoiningCaller(Caller):
-    """A machine with a join token. It may add one new node, and get what this node needs until it is removed."""
+    """A caller with a join token. It may add one node, and get that node's certificate until the node is removed."""
 
     def __init__(self, caller: Caller, invitation: str, check_unspent: Callable[[], None]) -> None:
         super().__init__(caller.rules, caller.address)

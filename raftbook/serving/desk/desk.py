@@ -1,4 +1,7 @@
-"""What all doors talk to. A node has a desk (node_desk.py), and so has a shard gateway (sharding/desk.py)."""
+"""The interface between doors and the exchange: `Desk`, and a `Visit` for each connection.
+
+node_desk.py implements it for a node, and sharding/desk.py for a shard gateway.
+"""
 
 from __future__ import annotations
 
@@ -26,23 +29,25 @@ from raftbook.vocabulary.types import Role
 _log = structlog.get_logger()
 
 NOT_AUTHENTICATED: Final = 4001
-"""The code with which a connection ends that has no valid key."""
+"""The close code for a connection that has no valid key."""
 
 Place = tuple[str, ...]
-"""The name of a subscription. A connection has one subscription of each name."""
+"""The key of a subscription. A connection has at most one subscription per key."""
 
 
 class Client(NamedTuple):
-    """How the desk reaches the client of a connection."""
+    """The output and the callbacks through which the desk sends to the client of a connection."""
 
     outlet: Outlet
     answer: Answer = lambda _: None
     tell_stale: Callable[[int | None, str | None], None] = lambda _since, _symbol: None
-    """Since when prices may be out of date, or None if they are fresh again. With a symbol, it is only about that."""
+    """Tells the client since when prices may be stale, or None once they are fresh again. The second argument limits
+    the notice to one symbol.
+    """
 
 
 class SubscriptionOptions(NamedTuple):
-    """How a subscriber wants its messages. Without `after`, the first one is a snapshot."""
+    """The delivery settings of a subscription. Without `after`, its first message is a snapshot."""
 
     encoding: Encoding
     after: int | None
@@ -52,7 +57,10 @@ class SubscriptionOptions(NamedTuple):
 
 
 class Desk(ABC):
-    """Use it only on the event loop of its process. Without `keys`, no keys are required."""
+    """Admits the requests and connections of all doors in a process.
+
+    Use it only on the event loop. Without `keys`, no keys are required.
+    """
 
     def __init__(self, limits: LimitsConfig, rules: Rules, keys: Keys | None = None, jobs: Jobs | None = None) -> None:
         self.jobs = jobs or Jobs()
@@ -62,22 +70,22 @@ class Desk(ABC):
         self._rules = rules
 
     def admit(self, address: str) -> Caller:
-        """The caller of a new request. Raises a 429 problem if its address sends too many."""
+        """Counts a new request, and returns its caller. Raises a 429 problem if the address sends too many."""
         self._rules.of_addresses.take(address)
         return Caller(self._rules, address)
 
     @abstractmethod
     def visit(self, caller: Caller, client: Client) -> Visit:
-        """Begins a connection. The door must close the visit."""
+        """Returns the Visit for a new connection. The door must close it."""
 
     def reading(self, caller: Caller, size: int) -> AbstractAsyncContextManager[None]:
-        """Use this around the work on an answer from `size` orders. Large ones take turns."""
+        """Returns a context in which to build an answer that covers `size` orders. Large reads queue to enter it."""
         return self.slices.reading(caller.name, size)
 
     async def encoded(self, caller: Caller, document: object, media_type: str) -> list[bytes]:
-        """The answer to a request, in pieces. Raises a 401 problem if the key was revoked while the request waited.
+        """Encodes an answer in chunks. Raises a 401 problem if the key was revoked while the request waited.
 
-        A caller always learns what became of its commands.
+        A caller that has submitted commands skips this check, so that it always learns their outcome.
         """
         if not caller.has_submitted:
             caller.check_current()
@@ -85,11 +93,15 @@ class Desk(ABC):
 
 
 class Visit(ABC):
-    """One connection. It ends when its key is revoked, and when it reads too slowly (feeds/outlet.py)."""
+    """The desk's side of one client connection: its commands and its subscriptions.
+
+    It ends if its key is revoked, or if the client reads too slowly (feeds/outlet.py).
+    """
 
     TAKES_COMMANDS = True
-    """Whether a door may read a Command itself, which is faster. Otherwise each must come from `command_of`, and the
-    cluster that gets it checks the rights."""
+    """Whether a door may decode a Command itself, which is faster. If False, the door must call `command_of`, and the
+    upstream cluster checks the caller's rights.
+    """
 
     def __init__(self, desk: Desk, caller: Caller, client: Client) -> None:
         self.caller = caller
@@ -107,7 +119,10 @@ class Visit(ABC):
             self.client.outlet.socket.end(NOT_AUTHENTICATED, problem.detail)
 
     async def close(self) -> None:
-        """Call this when the client is gone. Its commands are executed, but get no answer."""
+        """Ends the subscriptions, and cancels orders as `cancel_on_close` asked. Call it when the client is gone.
+
+        Commands that the client has already sent are still executed, but get no answer.
+        """
         self.client = Client(self.client.outlet)  # The door refers to this visit, so drop the references to the door.
         for place in list(self.subscriptions):
             self.unsubscribe(place)
@@ -133,7 +148,7 @@ class Visit(ABC):
             self._enter(requests)
 
     def _allowed(self, requests: Sequence[Request], room: int) -> list[Request]:
-        """Answers the others."""
+        """Returns up to `room` requests that pass the checks of key, rate and rights. Refuses the others."""
         allowed: list[Request] = []
         others: list[Request] = []
         for request in requests:
@@ -181,17 +196,17 @@ class Visit(ABC):
         self._subscribe(place, channel, options)
 
     def check_room(self, count: int, what: str = "subscriptions") -> None:
-        """Raises a 429 problem if a connection with `count` of `what` may have no more."""
+        """Raises a 429 problem if `count` has reached the limit of subscriptions. `what` names the counted things."""
         if count >= self._limits.max_subscriptions_per_connection:
             detail = f"this connection has {count} {what}, which is the limit; open another connection for more"
             raise ProblemError(429, "too_many_subscriptions", detail)
 
-    # What a node and a shard gateway do differently.
+    # A node and a shard gateway implement these differently.
 
     @property
     @abstractmethod
     def outstanding(self) -> int:
-        """How many commands have no answer yet."""
+        """The number of commands that have no answer yet."""
 
     @property
     @abstractmethod
@@ -199,14 +214,14 @@ class Visit(ABC):
 
     @abstractmethod
     def command_of(self, op: str, fields: Mapping[str, object]) -> object:
-        """The `command` of a Request, from the fields of its JSON. Raises InvalidCommandError or ProblemError."""
+        """Builds the `command` of a Request from its JSON fields. Raises InvalidCommandError or ProblemError."""
 
     @abstractmethod
     def writer(self) -> ReportWriter:
-        """Writes reports as the caller may see them. Use it without awaiting."""
+        """Returns a writer of reports that hides what the caller may not see. Do not keep it across an await."""
 
     def warnings(self, _executed: Sequence[Request], /) -> Mapping[Request, str]:
-        """The warnings about these commands, which are rejected or about lists. See report_warnings.py."""
+        """Returns the warnings for commands that were rejected or concern order lists. See report_warnings.py."""
         return {}
 
     @abstractmethod
@@ -214,7 +229,7 @@ class Visit(ABC):
 
     @abstractmethod
     def unsubscribe(self, place: Place) -> int | None:
-        """Returns the position of the subscriber, or None if there was no such subscription."""
+        """Ends a subscription. Returns its position in the feed, or None if there was no such subscription."""
 
     @abstractmethod
     def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None: ...
@@ -224,7 +239,7 @@ class Visit(ABC):
 
     @abstractmethod
     async def _finish(self) -> None:
-        """Returns when all commands have been passed on."""
+        """Waits until all commands of this visit have been passed to the node or the upstream cluster."""
 
     @abstractmethod
     async def _cancel_all(self, command: CancelAll) -> None:

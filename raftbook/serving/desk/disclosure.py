@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a caller may see of a report.
+"""Serializes reports, without the private data of other accounts.
 
 A report has everything that its command caused: also trades with orders of others, and the new states of those orders.
 A caller with a key for some accounts gets the events of these accounts, and what is public.
@@ -31,7 +31,10 @@ _Raw: Final = Raw
 
 @final
 class ReportWriter:
-    """Writes reports as one caller may see them. They must be its own (`is_own`). JSON stays as it is."""
+    """Writes reports as one caller may see them.
+
+    Pass only reports of the caller's own commands (`is_own`). A report that is already JSON is not filtered.
+    """
 
     def __init__(
         self, instruments: Mapping[str, Instrument], caller: Caller, live_symbols: Collection[str] = ()
@@ -52,13 +55,13 @@ class ReportWriter:
         return execution.replaced(events=tuple(events))
 
     def write(self, out: BytesWriter, report: Report | Json) -> None:
-        """The report as JSON text, at the end of `out`."""
+        """Appends the report to `out` as JSON text."""
         if not isinstance(report, Report) or report.execution is None:
             out.write(dumps(self.json(report)))
             return
         write_report(out, self.shown(report.execution), self.instruments)
         if report.whole is not None:
-            out.truncate(len(out) - 1)  # Its closing brace.
+            out.truncate(len(out) - 1)  # Remove the closing brace, to add a field.
             out.write(b',"omitted":%b}' % dumps(omitted_to_json(report.whole)))
 
     def json(self, report: Report | Json) -> Json:
@@ -74,7 +77,7 @@ class ReportWriter:
         return json
 
     def document(self, report: Report | Json) -> Json | Raw:
-        """The report in an HTTP answer. The events of a long one are Items."""
+        """Returns the report for an HTTP answer. The events of a long report are `Items`, which are encoded later."""
         if not isinstance(report, Report):
             return report
         execution = report.execution
@@ -82,7 +85,8 @@ class ReportWriter:
             self._out.truncate(0)
             self.write(self._out, report)
             return _Raw(self._out.getvalue())
-        # Other fields of a report depend on its events only if the one event is a refusal, or the answer to a copy.
+        # The other fields can be built without the events. They depend on them only if there is a single event: a
+        # refusal, or the answer to a duplicate.
         json = self._json(report, execution.replaced(events=()))
         if self._sees_all:
             events = execution.each_event()
@@ -96,7 +100,7 @@ class ReportWriter:
 
 
 def is_own(execution: Execution, caller: Caller) -> bool:
-    """Whether an account of the caller submitted it. Always true if the caller may see all accounts."""
+    """Whether one of the caller's accounts submitted the command. Always true if the caller may see all accounts."""
     if caller.sees_all:
         return True
     if execution.order is not None:

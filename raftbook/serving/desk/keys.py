@@ -1,4 +1,4 @@
-"""The API keys of a cluster that requires them: checks what callers show as proof, and tells when keys change.
+"""Verifies the tokens and signatures of callers, and notifies connections when API keys change.
 
 Only the node that receives a request checks it. Commands in the log are not checked again. A key is looked up in the
 replicated state each time: it is valid as soon as this node has applied its creation, and refused as soon as it has
@@ -21,14 +21,17 @@ from raftbook.vocabulary.records import KeyRecord
 
 
 class KeyHolder(Protocol):
-    """Something that goes on without further requests, such as a subscriber."""
+    """A long-lived user of a key, such as a subscriber. It sends no requests at which the key would be checked."""
 
     def end_if_revoked(self) -> None:
         """Stop if the key is no longer valid. Called when keys have changed."""
 
 
 class Keys:
-    """`origin` names the process and its start, which signatures cover. `find` returns a key, even a revoked one."""
+    """Verifies a caller's credentials, and returns the record of its API key.
+
+    `origin` names this start of the process, and signatures cover it. `find` looks up a key by id, even a revoked one.
+    """
 
     def __init__(self, origin: str, find: Callable[[str], KeyRecord | None]) -> None:
         self.find = find
@@ -41,9 +44,9 @@ class Keys:
         return self._authenticator.check_token(token)
 
     def of_claim(self, claim: SignedClaim) -> Callable[[str, str, bytes], KeyRecord]:
-        """Makes the cheap checks, so that no body is read for an invalid claim.
+        """Checks a signed request as far as possible without its body, so that no body is read for an invalid claim.
 
-        The result takes the method, the target and the body. It checks their signature, and returns the key.
+        Returns a function of the method, the target and the body, which verifies their signature and returns the key.
         """
         self._require_keys_known()
         now = time.time_ns()
@@ -60,19 +63,19 @@ class Keys:
 
     @property
     def _stood_still_s(self) -> float:
-        """How long a request may have waited for this process to read it."""
+        """The time for which this process was stalled. A request may have waited unread for that long."""
         return 0.0
 
     def joining(self, _caller: Caller, _token: str, /) -> JoiningCaller:
-        """The caller with the rights of this join token."""
+        """Verifies a join token, and returns a caller with its rights. Only a node accepts such tokens."""
         raise unauthenticated("this token is only for `raftbook node join`, at a node")
 
     def watch(self, holder: KeyHolder, /) -> None:
-        """Tells `holder` when keys change, if they can. Does not keep it in memory."""
+        """Registers `holder`, by a weak reference, to be notified when keys change. Does nothing for fixed keys."""
 
 
 class ClusterKeys(Keys):
-    """The keys in the log."""
+    """The API keys in a node's replicated state."""
 
     def __init__(self, service: Service) -> None:
         super().__init__(service.origin, self._find)
@@ -83,7 +86,7 @@ class ClusterKeys(Keys):
 
     @property
     def _keys(self) -> ApiKeys:
-        """Looked up each time, because a snapshot may replace the object."""
+        """The current table of keys. It is not cached, because a snapshot may replace it."""
         return self._service.state.exchange.api_keys
 
     @property
@@ -125,7 +128,7 @@ class ClusterKeys(Keys):
         return (keys, keys.changes) != self._known
 
     def _tell_holders(self) -> None:
-        """Called at the end of a turn of the event loop in which entries were applied."""
+        """Makes each holder recheck its key if keys have changed. Runs after a loop turn that applied entries."""
         if not self._have_changed():
             return
         self._known = (self._keys, self._keys.changes)

@@ -1,4 +1,4 @@
-"""The lists of an account with their orders, also those that the exchange has forgotten.
+"""Looks up an account's order lists, including those that only the history still has.
 
 The orders of a list have consecutive ids, and the first of them is the id of the list. So no search is needed for them.
 """
@@ -21,11 +21,14 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, MOST_LIST_ORDERS, ListType
 
 _AT_ONCE: Final = 1_000
-"""A search asks the history for so many ended orders at a time."""
+"""The page size of a search through ended orders."""
 
 
 async def order_states(reads: Reads, account: str, order_ids: Iterable[int]) -> dict[int, OrderState]:
-    """By id, those that the exchange remembers, and the account's that the history has. Raises NotReadyError."""
+    """Returns the states of these orders by id, without those that are not found. Raises NotReadyError.
+
+    Orders that the exchange has forgotten are looked up in the history of `account`.
+    """
     exchange = reads.state.exchange
     states = {order_id: exchange.order(order_id) for order_id in order_ids}
     if forgotten := tuple(order_id for order_id, state in states.items() if state is None):
@@ -53,7 +56,10 @@ async def known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> li
 
 
 async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> dict[int, list[KnownOrder]]:
-    """As `known_lists`, by id. If the history cannot help, a list has its remembered orders, without their past."""
+    """Like `known_lists`, but keyed by list id, and tolerant of a history that fails or lacks a list.
+
+    Such a list has only the orders that the exchange remembers, without their times.
+    """
     wanted = [*list_ids]
     whole = await if_answered(reads, lambda: known_lists(reads, account, wanted)) or ()
     found = {orders[0].order.order_id: orders for orders in whole}
@@ -65,7 +71,7 @@ async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) 
 async def lists_ended(
     reads: Reads, account: str, times: range, count: int, *, newest_first: bool
 ) -> list[list[KnownOrder]]:
-    """The first or the last lists whose last order ended at one of these times: `count` or more, or all that there are.
+    """Returns the oldest or newest lists whose last order ended within `times`: at least `count`, if so many exist.
 
     O(orders of the account that ended at these times, after its first list). Raises NotReadyError.
     """
@@ -92,7 +98,7 @@ async def lists_ended(
 
 
 async def find_lists(reads: Reads, question: Find) -> list[list[KnownOrder]]:
-    """As `known_lists`, for the `lists` of one account that the history finds, live or ended."""
+    """Runs a history query for one account's lists, live or ended. Returns their orders as `known_lists` does."""
     assert question.what == "lists", "only lists have orders"
     (account,) = question.accounts or ()
     page = await reads.history.ask(question, Page, timeout_s=TIMEOUT_S)

@@ -44,9 +44,9 @@ from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
-"""Pauses before the attempts to cancel the orders of a client that is gone. They fail while the intake is full."""
+"""Pauses before each attempt to cancel a disconnected client's orders. An attempt fails while the intake is full."""
 _CONTROL_S: Final = 2
-"""How long an administrator's command for a session is valid. It is short, since the session may change meanwhile."""
+"""The time limit of an administrator's command for a FIX session. It is short, since the session may change."""
 
 
 class NodeDesk(Desk):
@@ -81,7 +81,7 @@ class NodeDesk(Desk):
 
     @property
     def trouble(self) -> str | None:
-        """Why clients should go to another node. An election is no such reason."""
+        """The reason why clients should use another node, or None. An election does not count as one."""
         service = self._service
         if service.draining:
             return "the node stops"
@@ -90,16 +90,16 @@ class NodeDesk(Desk):
         return None if service.stale_since is None else "the node is cut off from the majority"
 
     async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
-        """Waits until the state has this log index, or all that was ordered before the call."""
+        """Waits until the node has applied index `at_least` and, if linearizable, all that was ordered before now."""
         if at_least is not None and self._service.state.index < at_least:
             await self._service.submissions.wait_applied(at_least, timeout_s=wait_s)
         if is_linearizable:
             await self._service.submissions.barrier(timeout_s=wait_s)
 
-    # What reading a command needs of the state.
+    # Lookups in the state that are needed to decode and complete a command.
 
     def admission(self, caller: Caller) -> Admit:
-        """Checks the conditions that `caller` sends with a command. See `admitted`."""
+        """Returns a function that checks the conditions which `caller` sends with a command. See `admitted`."""
 
         def admit(command: Command, conditions: Conditions) -> Command:
             account = getattr(command, "account", None)
@@ -110,14 +110,17 @@ class NodeDesk(Desk):
         return admit
 
     def decimals(self, caller: Caller) -> Decimals:
-        """Nothing is looked up unless a command cannot be read."""
+        """Returns a lazy lookup of decimal places. It is used only when a command cannot be decoded."""
         return ExchangeDecimals(self._service.state.exchange, caller.is_for)
 
     def completed(self, caller: Caller, command: Command) -> Command:
-        """A schedule gets the offsets of its time zone. Raises InvalidCommandError, or a 403 problem."""
+        """Adds the time zone's offsets to a `SetSchedule`, and returns other commands unchanged.
+
+        Raises InvalidCommandError, or a 403 problem.
+        """
         if type(command) is not SetSchedule:
             return command
-        caller.check_command(command)  # Looking for a zone takes milliseconds.
+        caller.check_command(command)  # Check the rights first: looking up a time zone takes milliseconds.
         return with_offsets(command, self._service.log_time_now)
 
     def check_level(self, command: Command) -> None:
@@ -125,7 +128,10 @@ class NodeDesk(Desk):
         self._service.submissions.check_level(command)
 
     async def with_trade_terms(self, caller: Caller, command: Command) -> Command:
-        """A `correct_trade` gets the terms of its trade. Raises as trade_terms.py says, or a 403 problem."""
+        """Adds the original trade's terms to a `CorrectTrade`, and returns other commands unchanged.
+
+        Raises a 403 problem, or the errors that trade_terms.py lists.
+        """
         if type(command) is not CorrectTrade:
             return command
         caller.check_command(command)
@@ -138,7 +144,7 @@ class NodeDesk(Desk):
     async def sort_out(
         self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
     ) -> tuple[list[Command], dict[int, RaftbookError]]:
-        """The commands of a batch that may be submitted, and the errors of the other elements by their places.
+        """Splits a batch into the commands that may be submitted, and the errors of the others by position.
 
         Each element counts as a request. Raises a 429 problem if other batches have overdrawn the caller's rate,
         and NotReadyError if another node must look up a trade.
@@ -163,7 +169,7 @@ class NodeDesk(Desk):
             except (NotReadyError, BusyError, StorageFullError):
                 raise
             except RaftbookError as error:
-                errors[place] = error.with_traceback(None)  # It refers to this frame, which would be a cycle.
+                errors[place] = error.with_traceback(None)  # The traceback would form a cycle with this frame.
         return allowed, errors
 
     def submit(
@@ -179,7 +185,10 @@ class NodeDesk(Desk):
     async def control_session(
         self, caller: Caller, session_id: int, action: SessionAction, *, refuses_loss: bool
     ) -> None:
-        """Returns when it is done. Raises OutcomeUnknownError, or another error if nothing was done."""
+        """Submits an administrator's action on a FIX session, and waits until it is executed.
+
+        Raises OutcomeUnknownError if no report arrives in time. Any other error means that nothing was done.
+        """
         caller.check_current()
         caller.check_role(Role.ADMIN)
         service = self._service
@@ -247,15 +256,15 @@ class NodeVisit(Visit):
                 return
         raise BusyError("the intake stays full")
 
-    # The commands of a FIX session. It waits where other clients are refused, and finds its answers in the state.
+    # Commands of a FIX session. A session waits when the node is busy, and reads its results from the state.
 
     def has_room(self, outstanding: int) -> bool:
         return outstanding < self._limits.max_outstanding_per_connection
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
-        """Enters all steps or none. Returns their sequences.
+        """Enters all steps or none, and returns their sequence numbers.
 
-        Their requests have been counted, each as one.
+        The door must already have counted each request once against the rate limits.
 
         Raises:
             BusyError, StorageFullError: call again later, with the same first step.
@@ -303,7 +312,7 @@ class NodeVisit(Visit):
         self.follow(place, channel, options._replace(fail=fail))
 
     def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
-        """Subscribes without the checks of `subscribe`: to a public channel, or to one of a caller that was checked."""
+        """Subscribes without the checks of `subscribe`. Use it for public channels, or after checking the caller."""
         self.unsubscribe(place)
         outlet, tell_stale = self.client.outlet, self.client.tell_stale
         self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))

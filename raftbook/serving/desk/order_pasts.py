@@ -1,4 +1,4 @@
-"""What happened to the orders of an account. The exchange has their states, and only the history has their times."""
+"""Combines the states of orders, which the exchange has, with their times, which only the history has."""
 
 from __future__ import annotations
 
@@ -50,18 +50,18 @@ from raftbook.vocabulary.types import (
 _T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
-"""For the answer of the history."""
+"""The timeout of a history query."""
 PATIENCE_S: Final = 2.0
-"""The same, if the caller can do without the answer."""
+"""The timeout of a history query whose answer is optional."""
 
 Change = OrderEvent | PreventedMatch
 
 
 class KnownOrder(NamedTuple):
-    """An order, with what only the history knows. A time that is not known is 0.
+    """An order's state, plus the facts that only the history has. An unknown time is 0.
 
-    `reason` is why it was canceled. Self-trade prevention has taken `prevented` from it, the last time in the match
-    `match_id`. Only an exit has `activated_at`.
+    `reason` says why the order was canceled. `prevented` is the quantity that self-trade prevention removed, and
+    `match_id` names the last such match. Only an exit order of a list has `activated_at`.
     """
 
     order: OrderState
@@ -75,13 +75,13 @@ class KnownOrder(NamedTuple):
 
     @property
     def decrement(self) -> int:
-        """By how much self-trade prevention has lowered its quantity. The match that ends an order lowers nothing."""
+        """The amount by which self-trade prevention lowered the quantity, without the match that ended the order."""
         if self.prevented and self.reason == Reason.SELF_TRADE:
             return max(0, self.prevented - (self.order.quantity - self.order.filled_quantity))
         return self.prevented
 
     def after(self, change: Change) -> KnownOrder:
-        """With what a change says of its past. The state of the order stays."""
+        """Returns a copy whose times and prevented quantity include `change`. `order` stays the same."""
         changed_at = max(self.changed_at, change.timestamp)
         if isinstance(change, OrderEvent):
             triggered_at = change.timestamp if change.kind is EventKind.ORDER_TRIGGERED else self.triggered_at
@@ -97,7 +97,7 @@ def is_exit(order: OrderState) -> bool:
 
 
 async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s: float = PATIENCE_S) -> _T | None:
-    """What `ask` finds in the history. None if the history is in trouble, or too slow."""
+    """Returns the result of the history query `ask`, or None if the history is unavailable or too slow."""
     if reads.history.fault is None:
         with contextlib.suppress(NotReadyError, TimeoutError):
             async with asyncio.timeout(patience_s):
@@ -106,14 +106,14 @@ async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s
 
 
 async def best_known(reads: Reads, orders: Sequence[OrderState]) -> list[KnownOrder]:
-    """As `known_orders`. If the history does not answer, the orders come without their past."""
+    """Like `known_orders`, but returns the bare states if the history does not answer."""
     return await if_answered(reads, lambda: known_orders(reads, orders)) or [*map(KnownOrder, orders)]
 
 
 async def best_known_parts(
     reads: Reads, parts: AsyncIterator[Sequence[bytes]], index: int | None = None
 ) -> AsyncIterator[list[KnownOrder]]:
-    """As `best_known`, for very many encoded orders. A history that does not answer is not asked again."""
+    """Yields `best_known` for each chunk of encoded orders. After one failure, the history is not asked again."""
     is_answering = True
     async for part in parts:
         orders = [*map(decode_order, part)]
@@ -123,9 +123,9 @@ async def best_known_parts(
 
 
 async def known_orders(reads: Reads, orders: Sequence[OrderState], index: int | None = None) -> list[KnownOrder]:
-    """Orders of one account, as the exchange has them now or had them at `index`, with their past.
+    """Adds the history's facts, such as times, to order states of one account. Raises NotReadyError.
 
-    Raises NotReadyError.
+    `index` is the log index at which the states were read. It defaults to the current one.
     """
     index = reads.state.index if index is None else index
     known = {one.order_id: KnownOrder(one) for one in orders}
@@ -149,7 +149,7 @@ async def ended_orders(reads: Reads, question: Find | FindEnds) -> list[KnownOrd
 
 
 async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[Change]]:
-    """By order id, oldest first. Raises NotReadyError."""
+    """Returns the recorded changes of each order by order id, oldest first. Raises NotReadyError."""
     changes: dict[int, list[Change]] = {order_id: [] for order_id in order_ids}
     for answer in await _answers(reads, FindChanges(tuple(changes))) if changes else ():
         decode = decode_match if kind_of(answer.item) == PREVENTED else decode_order_event
@@ -158,7 +158,7 @@ async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[C
 
 
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
-    """What an account has now. The history counts back from there."""
+    """Returns an account's current holdings, from which the history computes earlier balances."""
     state = reads.state
     return Holdings(
         state.index, balances_of(state, account, asset), account in fee_accounts_of(state), assets_of(state)
@@ -166,10 +166,11 @@ def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holding
 
 
 async def last_change(reads: Reads, account: str) -> int:
-    """When the last order, trade, transfer, payout or adjustment of the account happened. Raises NotReadyError."""
+    """Returns the time of the account's last order, trade, transfer, payout or adjustment. Raises NotReadyError."""
     exchange = reads.state.exchange
     now, live = exchange.time, exchange.registry.open_orders(account)
-    # The others were accepted before the last one, and their trades are among those of the account.
+    # Only changed orders and the newest one matter. The others were accepted earlier, and the query for fills below
+    # covers their trades.
     orders = [order.state() for order in live if order.entered is not None or order is live[-1]]
     times = [min(now, known.changed_at) for known in await known_orders(reads, orders)]
     for what in ("fills", "orders", "transfers", "settlements"):
@@ -194,7 +195,7 @@ def _ended(answer: FoundItem) -> KnownOrder:
 
 
 async def _with_changes(reads: Reads, orders: Sequence[KnownOrder], index: int) -> list[KnownOrder]:
-    """`index` is the log index at which the orders had these states."""
+    """Applies each order's recorded changes up to `index`, the log index at which its state was read."""
     state = reads.state
     changes = await changes_of(reads, [one.order.order_id for one in orders if _may_have_changed(state, one)])
     found = []

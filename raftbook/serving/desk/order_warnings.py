@@ -1,6 +1,6 @@
-"""Warnings about orders: a list that will not do what lists are for, and what helps after a refusal.
+"""Warns of order lists whose prices look mistaken, and adds hints to refusals of orders.
 
-The engine's rules and the details of its refusals are part of the digest. So what only helps a user stands here.
+These texts are not in the engine, since its rules and the details of its refusals are part of the digest.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from raftbook.vocabulary.types import (
 
 
 def warning_of_orders(exchange: Exchange, execution: Execution) -> str | None:
-    """One line for each finding. `exchange` has executed the command, and perhaps later ones."""
+    """Returns the warnings, one per line, or None. `exchange` has executed the command, and perhaps later ones."""
     if execution.accepted:
         lines = _of_list(exchange, execution) if execution.is_about_list else ()
     else:
@@ -38,7 +38,7 @@ def warning_of_orders(exchange: Exchange, execution: Execution) -> str | None:
 
 
 def _list_of(exchange: Exchange, order: OrderState | None) -> list[OrderState]:
-    """The known orders of its list, which have consecutive ids."""
+    """Returns the orders of `order`'s list that the exchange still has. They have consecutive ids."""
     if order is None or order.list_id is None:
         return []
     ids = range(order.list_id, order.list_id + 3)
@@ -54,7 +54,7 @@ def _is_entry(order: OrderState) -> bool:
 
 
 class _Level(NamedTuple):
-    """An order runs when the market is at this price, or beyond it in this direction."""
+    """The price at which an order trades or triggers, and whether the market must rise or fall to reach it."""
 
     price: int
     is_above: bool
@@ -64,9 +64,9 @@ class _Level(NamedTuple):
 
 
 def _level_of(order: OrderState) -> _Level | None:
-    """That of a trailing stop is where it starts to trail."""
+    """Returns the order's stop price or limit price as a level. A trailing stop starts to trail at its level."""
     if order.stop_price is not None:
-        trigger = cast("NewOrder", order).trigger  # Both have the same tail.
+        trigger = cast("NewOrder", order).trigger  # OrderState has the same tail fields as NewOrder.
         return _Level(order.stop_price, order.side == Side.BUY if trigger is None else trigger == Trigger.ABOVE)
     if order.order_type == OrderType.LIMIT and order.price is not None:
         return _Level(order.price, order.side == Side.SELL)
@@ -74,19 +74,22 @@ def _level_of(order: OrderState) -> _Level | None:
 
 
 def _trailing_percent(order: OrderState) -> int | None:
-    """In hundredths of a percent."""
+    """Returns the trailing distance in hundredths of a percent, or None if the order has none."""
     percent = cast("NewOrder", order).trailing_percent
     return None if percent is None else percent.to_units(PERCENT_DECIMALS)
 
 
 def _ids_with(kind: EventKind, execution: Execution) -> set[int]:
-    """The orders that had this event. The answer to a copy does not count."""
+    """Returns the ids of the orders that had an event of this kind. Answers to duplicates do not count."""
     events = (event for event in execution.events if isinstance(event, OrderEvent))
     return {event.order.order_id for event in events if event.kind == kind and not event.duplicate}
 
 
 def _of_list(exchange: Exchange, execution: Execution) -> Sequence[str]:
-    """Exits count only up to their start. Later, a stop above the entry's price is a way to keep a profit."""
+    """Returns the warnings for an order list that was accepted or changed.
+
+    Exits are checked only until they are activated. Later, a stop above the entry's price is a way to keep a profit.
+    """
     orders: Sequence[OrderState] = execution.orders or _list_of(exchange, execution.order)
     if not orders:
         return []
@@ -103,7 +106,7 @@ def _of_list(exchange: Exchange, execution: Execution) -> Sequence[str]:
 
 
 def _price_of_entry(entry: OrderState, execution: Execution) -> int | None:
-    """Where the market is when the entry is filled. None if nobody can know."""
+    """Returns the price at which the entry order was filled or is expected to fill, or None if that is unknown."""
     if entry.status == OrderStatus.FILLED:
         for event in reversed(execution.events):
             if isinstance(event, Trade) and entry.order_id in (event.maker_order_id, event.taker_order_id):
@@ -129,7 +132,10 @@ def _of_exit(order: OrderState, entry_side: Side, entry_price: int, instrument: 
 
 
 def _of_trailing_exit(order: OrderState, percent: int, entry_price: int, instrument: Instrument) -> str | None:
-    """It starts to trail at the entry's price. A `stop` that buys has got its highest price before that (rule 27)."""
+    """Warns if a trailing stop that buys would trigger above the highest price that it may pay.
+
+    It starts to trail at the entry's price, but its highest price was fixed before that (rule 27).
+    """
     tick = instrument.tick_size
     trigger_price = -(-entry_price * (HUNDRED_PERCENT + percent) // (HUNDRED_PERCENT * tick)) * tick
     if order.order_type != OrderType.STOP or order.price is None or order.price >= trigger_price:
@@ -144,7 +150,7 @@ def _of_trailing_exit(order: OrderState, percent: int, entry_price: int, instrum
 
 
 def _of_pair(orders: Sequence[OrderState], instrument: Instrument) -> Iterator[str]:
-    """One order waits for a rise and the other for a fall, but no price lies between them."""
+    """Warns if one order waits for a rise and the other for a fall, but no price lies between their levels."""
     levels = {
         level.is_above: (order, level)
         for order in orders

@@ -25,7 +25,11 @@ _PAGE: Final = 1_000
 
 
 async def add_other_trades(service: Service, command: CorrectTrade) -> CorrectTrade:
-    """`command` has the terms of its own trade, if it needs them. A trade that this node cannot know is left out."""
+    """Adds the preceding trade to a correction, and the symbol's latest trade if the engine needs it.
+
+    `command` must already have the terms of its own trade, if it needs them. A trade that this node cannot find for
+    certain is left out.
+    """
     symbol, log_index = command.symbol, command.trade_log_index
     if symbol is None or log_index is None or not needs_other_trades(service.state):
         return command
@@ -36,14 +40,14 @@ async def add_other_trades(service: Service, command: CorrectTrade) -> CorrectTr
 
 
 async def _trade_before(service: Service, symbol: str, trade_id: int, log_index: int) -> Trade | None:
-    """The last trade of the symbol before this one that `leads_to_price`."""
+    """Returns the symbol's last trade before `trade_id` for which `leads_to_price` holds, or None if unknown."""
     kept, has_all = kept_trades(service.state, symbol)
     found = _first(service.state, reversed(kept[: bisect_left(kept, trade_id, key=trade_id_of)]), trade_id)
     if found is not None or has_all:
         return found
-    # Asked first: a gap that is filled between the questions must still count.
+    # Ask for the gaps first: one that is filled between the queries must still count.
     extent = await service.history.ask(FindExtent(), Extent, timeout_s=PATIENCE_S)
-    # Within a sweep, it has the id before. That saves paging through the sweep for each of its trades.
+    # Try the preceding id first. In a sweep that is the wanted trade, which saves paging through the whole sweep.
     question = Find("trades", 1, symbol=symbol, from_trade_id=trade_id - 1)
     page = await service.history.ask(question, Page, timeout_s=PATIENCE_S)
     question = Find("trades", _PAGE, symbol=symbol, newest_first=True, cursor=(log_index, 0))

@@ -1,4 +1,4 @@
-"""What a door may read of a node. Nothing here enters a command."""
+"""The read-only interface of a node, for doors. Nothing here submits a command."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _AnswerT = TypeVar("_AnswerT")
 
 
 class History(Protocol):
-    """See HistoryKeeper."""
+    """Answers queries about the past. `HistoryKeeper` documents the methods."""
 
     @property
     def fault(self) -> str | None: ...
@@ -22,13 +22,13 @@ class History(Protocol):
 
 
 class Reports(Protocol):
-    """See Submissions."""
+    """Looks up the reports of submitted commands. See cluster/node/submissions.py."""
 
     async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]: ...
 
 
 class Reads(Protocol):
-    """The node itself, seen through this. What a door reads between two awaits is from one log index."""
+    """A read-only view of a node. All that a door reads between two awaits is from one log index."""
 
     @property
     def config(self) -> Config: ...

@@ -1,15 +1,15 @@
 # Compiled with mypyc.
-"""How commands enter a node, from any door.
+"""Passes the commands of all doors to the node's intake, and routes their reports back.
 
     may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ own batch done? ──▶ key still valid? ──▶ intake
 
 A `Reception` takes these steps for commands that are answered one by one. Each connection has one, and all requests
-with a single command share one. A request takes them by itself if it has a batch, which is taken or refused as a whole,
-or if it must wait, which would hold up the others.
+with a single command share one. Two kinds of request bypass it: a batch, which is taken or refused as a whole, and a
+request that must wait, which would hold up the others.
 
-Other clients may overtake a large batch that was answered with `pending`. Its own client may not, so its next commands
-wait here until the batch is executed. The batch itself waits here for the commands that the node took before it.
-Nothing that waits here has been taken.
+Other clients may overtake a large batch that was answered with `pending`. Its own client may not, so that client's next
+commands wait here until the batch is executed. The batch itself waits here for the commands that the node took before
+it. A command that waits here is not in the intake yet.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from raftbook.vocabulary.commands import Command, CorrectTrade
 from raftbook.vocabulary.execution import Report
 
 PART: Final = 1_000
-"""How many commands of one request are entered at a time."""
+"""The number of commands of one request that are entered at a time. A longer batch counts as large."""
 
 _NEVER: Final = float("inf")
 
@@ -47,7 +47,7 @@ def _must_wait(service: Service, caller: Caller) -> bool:
 async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, follows_batches: bool = True) -> float:
     """Waits until the node has joined, and has executed the caller's batches. Raises RaftbookError.
 
-    Returns the time of the loop until which to wait for reports.
+    Returns the deadline for the reports, on the event loop's clock.
     """
     until = asyncio.get_running_loop().time() + wait_s
     if not service.has_joined:
@@ -60,9 +60,10 @@ async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, fol
 
 
 async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str | None:
-    """Waits until a large batch overtakes nothing, and returns its `batch_of`. Raises RaftbookError.
+    """Waits until a large batch can enter without overtaking earlier commands. Raises RaftbookError.
 
-    The rest of a request whose first parts are taken waits only briefly. Then it follows these parts.
+    Returns the `batch_of` for `submit`: the caller's name, or None to use the node's usual origin. `is_rest` says that
+    earlier parts of the request are already entered. The rest waits only briefly, and then queues behind them.
     """
     try:
         takes_turns = await service.submissions.wait_before_batch(timeout_s=0.0 if is_rest else SUBMISSION_WAIT_S)
@@ -79,10 +80,11 @@ async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str |
 async def _submit_together(
     service: Service, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
 ) -> Sequence[Report]:
-    """Very many commands are entered in parts, with commands of others between them.
+    """Submits the commands of one request, and returns their reports.
 
-    But a client that does not wait asks for the reports by consecutive numbers. So the node takes its commands
-    together, under the origin for batches, which takes turns with the other origins.
+    A large batch is entered in parts, so that other clients' commands can run in between. But a client that does not
+    wait fetches its reports later by consecutive sequence numbers. So its batch is entered whole, under the origin for
+    batches, which takes turns with the other origins.
     """
     check_not_draining(service)
     is_whole = wait_s == 0 and len(commands) > PART  # Batches have one origin, which keeps them in order.
@@ -98,7 +100,8 @@ async def _submit_together(
             batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
             reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of)
         except RaftbookError as error:
-            if not reports or isinstance(error, NotHeldError):  # That part was taken, but a snapshot has its reports.
+            # NotHeldError means that this part was taken too, but a snapshot has replaced its reports.
+            if not reports or isinstance(error, NotHeldError):
                 raise
             raise OutcomeUnknownError(
                 f"the first {len(reports)} commands were taken, and the others were not: {error}; submit the others "
@@ -109,7 +112,7 @@ async def _submit_together(
 
 @final
 class _Entered:
-    """Commands that the node has taken together. None stands for one that has its answer."""
+    """Commands that entered the intake together. An item of `requests` becomes None once it is answered."""
 
     __slots__ = ("first_sequence", "requests", "since", "waiting_count")
 
@@ -118,7 +121,7 @@ class _Entered:
         self.requests: list[Request | None] = [*requests]
         self.waiting_count = len(requests)
         self.since = since
-        """A time of the loop."""
+        """The time at which they were entered, on the event loop's clock."""
 
 
 def _nothing(*_: object) -> None:
@@ -126,7 +129,7 @@ def _nothing(*_: object) -> None:
 
 
 class Reception:
-    """The commands of one connection that have no answer yet. `Visit.enter` has checked that the caller may send them.
+    """Passes one connection's commands to the node, and answers them. `Visit.enter` has checked the caller's rights.
 
     All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are answered
     together.
@@ -137,14 +140,14 @@ class Reception:
         self._caller = caller
         self._answer = answer
         self._arrived: list[Request] = []
-        """Commands that go to the node in this turn, or when their wait is over."""
+        """Commands that the node does not have yet. They go to it in this loop turn, unless they must wait."""
         self._behind_batches: set[Caller] = set()
-        """The own callers of those commands, if they had a batch when the command came."""
+        """Each `Request.caller` in `_arrived` that had an unexecuted batch when its command arrived."""
         self._without_terms: list[Request] = []
-        """Those of the commands that take back a trade, and need its terms."""
+        """The trade corrections in `_arrived` that still need the terms of their trades."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
-        """By first sequence: those of which some wait for their answers."""
+        """The groups that still have unanswered commands, by their first sequence number."""
         self._waiting_count = 0
         self._reported: list[tuple[_Entered, Sequence[Report]]] = []
         """Reports that are answered in this turn."""
@@ -165,7 +168,7 @@ class Reception:
                 self._without_terms.append(request)
 
     async def close(self) -> None:
-        """Returns when the node has all commands. They get no answer."""
+        """Waits until all commands are passed to the node, and discards their answers."""
         self._answer = _nothing
         self.hand_over()
         while self._holding is not None:
@@ -185,7 +188,8 @@ class Reception:
             self._holding = asyncio.create_task(self._add_terms())
             return
         if not self._service.draining and (self._behind_batches or _must_wait(self._service, self._caller)):
-            # Until the node has joined, each command waits as long as it asks for. All wait for a batch together.
+            # Before the node has joined, commands wait one by one, each with its own timeout. Afterwards they wait
+            # together for the batch.
             count = len(self._arrived) if self._service.has_joined else 1
             callers, self._behind_batches = [self._caller, *self._behind_batches], set()
             self._holding = asyncio.create_task(self._enter_in_turn(self._arrived[:count], callers))
@@ -197,7 +201,7 @@ class Reception:
             self._enter(arrived)
 
     async def _add_terms(self) -> None:
-        """The other commands of the connection wait meanwhile, so that they keep their order."""
+        """Looks up the trade for the next correction. The connection's other commands wait, to keep their order."""
         request = self._without_terms.pop(0)
         try:
             check_not_draining(self._service)
@@ -235,7 +239,7 @@ class Reception:
             entered.first_sequence = self._service.submissions.enter(commands, partial(self._take_reports, entered))
         except Exception as error:  # noqa: BLE001 (it is the answer)
             if len(requests) > 1 and isinstance(error, RaftbookError):
-                for request in requests:  # The node may take some of them.
+                for request in requests:  # Retry one by one: the node may accept some of them.
                     self._enter([request])
             else:
                 self._answer(refused(requests, error))
@@ -289,7 +293,7 @@ class Reception:
             self._give_up_overdue(entered, now)
 
     def _give_up_overdue(self, entered: _Entered, now: float) -> None:
-        """Answers `pending` to those of them whose time is over, and sets the alarm for the others."""
+        """Answers `pending` to the requests whose deadline has passed, and sets the alarm for the next deadline."""
         soonest = _NEVER
         sequence = entered.first_sequence
         overdue: list[Request] = []
@@ -312,7 +316,7 @@ class Reception:
 async def awaited(
     enter: Callable[[Sequence[Request]], None], caller: Caller, command: Command, wait_s: float
 ) -> Report:
-    """Enters one command, and returns its report. Its answer must go to `wake`. Raises RaftbookError."""
+    """Enters one command, and returns its report. `enter` must deliver its answers to `wake`. Raises RaftbookError."""
     caller.has_submitted = True
     answered = asyncio.get_running_loop().create_future()
     request = Request(command, wait_s, answered)
@@ -334,7 +338,10 @@ def wake(requests: Sequence[Request]) -> None:
 
 @final
 class RequestReception:
-    """The commands of all requests that wait for their reports. `nobody` is a caller without a key."""
+    """Submits the commands of single requests, such as HTTP calls, and awaits their reports.
+
+    `nobody` is a placeholder without a key for the shared `Reception`. Each request brings its own caller.
+    """
 
     def __init__(self, service: Service, nobody: Caller) -> None:
         self._service = service

@@ -48,7 +48,7 @@ from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
 
 MOST_SUGGESTIONS: Final = 3
-"""So many warnings of one request name similar accounts. Each search takes some milliseconds."""
+"""The most warnings per request that suggest similar account names. Each search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 _FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
@@ -56,7 +56,7 @@ _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, Can
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
-"""A refusal for another reason never has a warning. They are bytes, so that a door need not decode the refusal."""
+"""The only reasons for which a refusal can get a warning. They are bytes, so a door need not decode the refusal."""
 
 
 def later_warning(reads: Reads, execution: Execution | None) -> str | None:
@@ -74,7 +74,7 @@ def later_warning(reads: Reads, execution: Execution | None) -> str | None:
 
 
 class KnownAccounts:
-    """The accounts of which the state has an order, money, an accepted transfer or a key. Use it without awaiting."""
+    """The set of accounts that have an order, money, an accepted transfer or a key. Do not keep it across an await."""
 
     def __init__(self, state: State, caller: Caller) -> None:
         self._exchange = state.exchange
@@ -101,7 +101,7 @@ class KnownAccounts:
         return dict.fromkeys(account for key in keys for account in key.accounts if account != ALL_ACCOUNTS)
 
     def is_unseen(self, name: str) -> bool:
-        """False for a caller whose key has only some accounts. It may not learn whether others exist."""
+        """Whether the account is unknown. Always False for a key of only some accounts, which may not learn this."""
         return self._caller.sees_all and name not in self
 
     def warning(self, name: str) -> str | None:
@@ -113,7 +113,10 @@ class KnownAccounts:
         return f"the exchange has not seen the account {name}; {hint}"
 
     def _nearest(self, name: str) -> list[str]:
-        """Compares the first accounts, and those that are one typing mistake away. So it is O(1) in their number."""
+        """Returns the known accounts with the most similar names.
+
+        It compares at most MOST_COMPARED, first those that are one typo away. So it is O(1) in the number of accounts.
+        """
         registry = self._exchange.registry
         pools: tuple[Collection[str], ...] = (registry.accounts, registry.closed.by_account, self._of_keys)
         slips = dict.fromkeys(_slips(name)) if sum(map(len, pools)) > MOST_COMPARED else {}
@@ -122,7 +125,7 @@ class KnownAccounts:
 
 
 def _slips(name: str) -> Iterator[str]:
-    """The name in another case, and with one character swapped, left out, added or changed."""
+    """Yields typos of the name: in another case, or with one character swapped, left out, added or changed."""
     yield from (name.lower(), name.upper(), name.capitalize())
     splits = [(name[:place], name[place:]) for place in range(len(name) + 1)]
     for head, tail in splits:
@@ -142,7 +145,7 @@ class _Spellings:
             self._names.setdefault(name.lower(), []).append(name)
 
     def warning(self, name: str, more: Iterable[str] = ()) -> str | None:
-        """`more` are further spellings of the name that exist."""
+        """Warns if the name also exists in another case. `more` are further existing spellings to consider."""
         other = next((other for other in chain(self._names.get(name.lower(), ()), more) if other != name), None)
         if other is None:
             return None
@@ -159,7 +162,7 @@ class ReportWarnings:
         self._of_receivers: dict[str, str | None] = {}
 
     def look_at_receivers(self) -> None:
-        """Call this before the commands are entered. Afterwards, an account that got money is known."""
+        """Notes which accounts that will get money are unknown. Call it before submitting, which makes them known."""
         accounts = KnownAccounts(self._reads.state, self._caller)
         receivers = dict.fromkeys(name for one in self._commands if isinstance(one, _FUNDING) for name in _funded(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
@@ -170,7 +173,7 @@ class ReportWarnings:
         return "\n".join(filter(None, map(self._of_receivers.get, names))) or None
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
-        """The warnings by the places of their reports. A pending report has none."""
+        """Returns the warnings, keyed by position in `reports`. A pending report has none."""
         state = self._reads.state
         accounts = KnownAccounts(state, self._caller)
         found = {}
@@ -235,7 +238,7 @@ def _is_cancel(command: Submission) -> bool:
 
 
 def _funded(command: Deposit | SetCredit | Transfer | CorrectPayment | PayDividend) -> list[str]:
-    """The accounts that the command could create. With `allow_debt`, a mistyped payer is one."""
+    """Returns the accounts that the command could create. With `allow_debt`, these include the payer."""
     if isinstance(command, Deposit | SetCredit):
         return [command.account]
     payers = [command.from_account] if not isinstance(command, Transfer) and command.allow_debt else []

@@ -16,16 +16,18 @@ from raftbook.serving.server.formats.problems import unexpected
 from raftbook.vocabulary.execution import Report
 
 SUBMISSION_WAIT_S: Final = 6.0
-"""How long a command waits for its report by default. It is a little longer than a command is valid by default, so that
-the usual answer is final."""
+"""The default time to wait for a command's report. It is a little longer than a command's default time limit, so that
+the usual answer is final.
+"""
 
 
 @final
 @mypyc_attr(acyclic=True)
 class Request:
-    """`command` is a Command, or what `Visit.command_of` returned. Only the door reads `label`.
+    """One command of a client, and later its answer.
 
-    The answer is either `report` or `problem`. After `wait_s`, the report says `pending`.
+    `command` is a Command, or the result of `Visit.command_of`. `label` is for the door's own use. The answer is either
+    `report` or `problem`. If the command is not executed within `wait_s`, the report says `pending`.
     """
 
     __slots__ = ("caller", "command", "label", "problem", "report", "wait_s")
@@ -35,13 +37,15 @@ class Request:
         self.wait_s = wait_s
         self.label = label
         self.caller: Caller | None = None
-        """Set it if the command came with a key of its own, and was counted as a request. Else it is the visit's."""
+        """The caller of a command that came with its own key, and was already counted against the rate limits. None
+        means the caller of the visit.
+        """
         self.report: Report | Json | None = None
         """Write it with `Visit.writer`, which leaves out what the caller may not see. A shard's report is JSON."""
         self.problem: RaftbookError | None = None
 
     def take_problem(self) -> RaftbookError:
-        """The problem, to be raised. Its traceback will refer to this request, which must not refer back to it."""
+        """Removes and returns the problem. Raising it while the request holds it would form a reference cycle."""
         problem, self.problem = self.problem, None
         assert problem is not None, "an answer is a report or a problem"
         return problem
@@ -52,9 +56,9 @@ Answer = Callable[[Sequence[Request]], None]
 
 
 def refused(requests: Sequence[Request], error: Exception) -> Sequence[Request]:
-    """The requests, each with the error as its answer."""
+    """Sets the error as the answer of each request, and returns the requests."""
     problem = error if isinstance(error, RaftbookError) else unexpected(error)
-    # Its traceback refers to the frames that have the requests, and a node's garbage collector would not find them.
+    # Avoid a reference cycle, which a node's garbage collector would miss: the traceback's frames hold the requests.
     problem.__traceback__ = problem.__context__ = problem.__cause__ = None
     for request in requests:
         request.problem = problem

@@ -1,4 +1,7 @@
-"""What a desk needs of the node behind it. `NodeService` describes each method; `MemoryService` has no cluster."""
+"""The interfaces that a desk needs from its node.
+
+`NodeService` implements and documents them. `MemoryService` implements them without a cluster.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ from raftbook.vocabulary.readers.encoded_orders import Submission
 
 
 class Submissions(Reports, Protocol):
-    """See cluster/node/submissions.py."""
+    """Takes commands, and returns their reports. See cluster/node/submissions.py."""
 
     def check_level(self, command: Command, /) -> None: ...
     async def submit(
@@ -38,7 +41,7 @@ class Submissions(Reports, Protocol):
 
 
 class Cluster(Protocol):
-    """See ClusterView."""
+    """The cluster's nodes as this node sees them. See `ClusterView`."""
 
     @property
     def nodes(self) -> KnownNodes: ...
@@ -56,7 +59,7 @@ class Cluster(Protocol):
 
 
 class Service(Reads, Protocol):
-    """Takes commands."""
+    """A node that can be read, and that also takes commands."""
 
     @property
     def submissions(self) -> Submissions: ...
@@ -80,7 +83,7 @@ class Service(Reads, Protocol):
 
 
 class Node(Service, Protocol):
-    """Also tells about itself and its cluster."""
+    """A service that also reports its identity, its status and its cluster."""
 
     @property
     def node_id(self) -> str: ...

@@ -1,4 +1,4 @@
-"""A `correct_trade` enters the log with the terms of its trade, since the state keeps only the latest trades."""
+"""Adds the original trade's terms to a `correct_trade`, since the state keeps only the latest trades."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftbook.vocabulary.types import Reason
 
 
 async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTrade:
-    """The command as it enters the log. The caller has checked that the client may send it.
+    """Returns the correction with all trade data that the engine needs. Check the client's rights first.
 
     Raises:
         ProblemError: there is no such trade in the named instrument, or the limits of the history have removed it.
@@ -44,7 +44,7 @@ async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTra
         return command
     if (trade := kept_trade(service.state, trade_id)) is not None:
         return with_terms(service.state, command, trade)
-    # Asked first: a gap that is filled between the two questions must still count.
+    # Ask for the gaps first: one that is filled between the two queries must still count.
     extent = await service.history.ask(FindExtent(), Extent, timeout_s=PATIENCE_S)
     page = await service.history.ask(Find("trades", 1, from_trade_id=trade_id), Page, timeout_s=PATIENCE_S)
     following = decode_trade(page.answers[0].item) if page.answers else None
@@ -52,7 +52,7 @@ async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTra
         return with_terms(service.state, command, following)
     if (trade := kept_trade(service.state, trade_id, is_ended=True)) is not None:
         return with_terms(service.state, command, trade)
-    await _catch_up(service, trade_id)  # Another node may have taken it back just now.
+    await _catch_up(service, trade_id)  # The trade may just have been busted through another node.
     if not lacks_terms(service.state, command):
         return command
     if any(following is None or gap.after < following.log_index for gap in extent.gaps):
