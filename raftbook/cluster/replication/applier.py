@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Gives committed entries to the replicated state, for a limited time in each call."""
+"""Applies committed entries to the replicated state, for a limited time in each call."""
 
 from __future__ import annotations
 
@@ -30,11 +30,14 @@ class Applier:
         self._long_work_at = float("-inf")
 
     def note_long_work(self) -> None:
-        """The entry at work is long at all members, and not only at this one."""
+        """Notes that the entry being applied takes long on every member, and not only on this one."""
         self._long_work_at = self._clock()
 
     def apply_up_to(self, limit: int) -> float:
-        """Stops after `apply_slice_s`. Returns how many seconds peers may be silent while they apply these entries."""
+        """Applies entries up to index `limit`, but stops after `apply_slice_s`.
+
+        Returns the seconds for which peers may be silent because they apply the same long entry, usually 0.
+        """
         core, began_at = self._core, self._clock()
         while core.applied_index < limit:
             index = core.applied_index + 1

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""When a leader tells the other voters that entries are committed. A pure decision.
+"""Decides when a leader tells the other voters that entries are committed. A pure decision.
 
-Every append says how far the log is committed. So while entries follow each other closely, a notice waits a moment for
-the next append, and is not sent if that comes. It does not wait if a client of that follower waits for the entry.
+Every append carries the commit index. So under load, a notice is delayed briefly, and dropped if an append goes out
+meanwhile. It is not delayed if a client of that follower waits for the entry.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _NEVER: Final = float("inf")
 
 
 class CommitNotices:
-    """What one leader has told in one term."""
+    """Tracks the commit index that a leader has sent to each voter, for one term."""
 
     def __init__(self, wait_s: float) -> None:
         self.due_at = _NEVER
@@ -23,28 +23,28 @@ class CommitNotices:
         self._wait_s = wait_s
         self._committed_at = -_NEVER
         self._is_busy = False
-        """The last entry came within `wait_s` after a commit, so the next one may do so too."""
+        """Whether the last entry was proposed within `wait_s` of a commit, so that the next is expected as soon."""
         self._told: dict[str, int] = {}
         self._awaited: dict[str, int] = {}
-        """By node: the last entry with commands that were entered there."""
+        """For each node, the index of the last entry with commands from its clients."""
 
     def proposed(self, index: int, entered_at: Sequence[str], now: float) -> None:
-        """The commands of entry `index` were entered at these nodes."""
+        """Records a new entry. `entered_at` names the nodes whose clients wait for it."""
         self._is_busy = now - self._committed_at < self._wait_s
         for node in entered_at:
             self._awaited[node] = index
 
     def told(self, peer: str, commit_index: int) -> None:
-        """An append with this commit index was sent to `peer`."""
+        """Records that an append with this commit index was sent to `peer`."""
         self._told[peer] = commit_index
 
     def committed(self, commit_index: int, now: float) -> None:
-        """The log is committed further than before."""
+        """Records a higher commit index, and schedules the notices for it."""
         self.commit_index, self._committed_at = commit_index, now
         self.due_at = min(self.due_at, now + self._wait_s if self._is_busy else now)
 
     def take_due(self, peers: Sequence[str], now: float) -> tuple[str, ...]:
-        """Those of `peers` that are to get a notice now."""
+        """Returns the peers that need a notice now, and marks them as notified."""
         due: list[str] = []
         is_held = False
         for peer in peers:

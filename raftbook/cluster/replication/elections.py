@@ -1,22 +1,22 @@
-"""Who may vote, who is asked, and whose answer counts.
+"""The election rules that raftbook adds to PySyncObj.
 
-PySyncObj campaigns whenever its deadline passes, counts one voter's answers as often as they arrive, and follows any
-later term at once. Around it stand three rules:
+PySyncObj campaigns whenever its deadline passes, counts duplicate votes, and adopts any later term at once. raftbook
+counts each voter once, and adds three rules:
 
 - **Pre-vote** (Ongaro's dissertation, section 9.6): a member asks whether it would win before it raises its term, so a
   node that was cut off comes back without unseating a healthy leader.
-- **Leader stickiness** (section 6 of the Raft paper): who hears from a leader ignores candidates, unless they stand at
-  that leader's wish (LeadershipTransfer).
-- **Standing**: a member with an empty disk may have forgotten votes that it gave and entries that it acknowledged.
-  Unless the whole cluster is new, it is *recovering*: it follows, but it neither votes nor campaigns, and what it
-  acknowledges counts neither towards a commit nor as the answer that keeps a leader in office, until it holds
-  everything that may have been committed with its forgotten help. The proof of that is an entry that its leader
-  proposed, and committed without its help, after it came back: then a majority still followed that leader, so no later
-  one can have committed anything with the help of the lost disk. A member whose folder turns out to be an old copy
-  is recovering too.
+- **Leader stickiness** (section 6 of the Raft paper): a member that hears from a leader ignores candidates, except in a
+  leadership transfer (LeadershipTransfer).
+- **Standing**: a member with an empty disk, or an old copy of its folder, may have forgotten its votes and
+  acknowledgements. Unless the whole cluster is new, it is *recovering*. It follows, but neither votes nor campaigns.
+  Its acknowledgements neither commit entries nor keep a leader in office.
 
-Empty founders *found* a cluster when a majority of them have met, and have listened for members of an existing one for
-longer than these take to dial.
+Recovery ends when the member holds every entry that its lost disk may have helped to commit. The proof is an entry that
+its leader proposed after the member came back, and committed without it. A majority still followed that leader then, so
+no later leader can have committed anything with the help of the lost disk.
+
+Founders with empty disks *found* (bootstrap) a cluster once a majority of them have met. First they wait longer than
+the members of an existing cluster would need to connect to them.
 """
 
 from __future__ import annotations
@@ -29,12 +29,14 @@ from raftbook.cluster.replication.membership import Voters, is_majority
 from raftbook.cluster.replication.replicator import Progress
 
 _LONGEST_LOOK_S: Final = 0.3
-"""A member looks at its clock more often than this. If it did not, its process stood still and did not listen."""
+"""The most time between two ticks that counts towards the founding wait. A longer gap means that the process was
+stalled, and could not hear from peers.
+"""
 
 
 @dataclass(slots=True)
 class Ballot:
-    """Votes for one term, each voter counted once: those of `voters`, the candidate's own list."""
+    """The votes that a candidate has collected in one term. Only `voters`, its own list, count, and each only once."""
 
     term: int = 0
     voters: Voters = ()
@@ -49,7 +51,7 @@ class Ballot:
         self.term = 0
 
     def count(self, voter: str, term: int) -> bool:
-        """Note a vote; False if it is for another term, was counted before, or is of a node that has none."""
+        """Counts a vote. Returns False if it is for another term, a duplicate, or from a node that is not a voter."""
         if term != self.term or voter in self.votes or voter not in self.voters:
             return False
         self.votes.add(voter)
@@ -61,13 +63,14 @@ class Ballot:
 
 
 class Standing:
-    """Whether this member may vote: `is_voter`, kept in the write-ahead log by the caller.
+    """Tracks whether this member's disk can be trusted, so that it may vote.
 
-    That is a matter of its disk alone. Whether its vote counts is for the candidate's list of voters to say.
+    The caller stores `is_voter` in the write-ahead log. It does not depend on membership: the candidate's list of
+    voters decides whether the vote counts.
     """
 
     def __init__(self, founders: Voters, *, is_voter: bool, is_empty: bool, founding_wait_s: float) -> None:
-        """`is_empty`: this member is one of `founders`, and knows nothing of a cluster. So that may be wholly new."""
+        """`is_empty` means that this member is a founder with an empty log, so the whole cluster may be new."""
         self._founders = founders
         self.is_voter = is_voter
         self._may_be_new = is_empty and not is_voter
@@ -78,24 +81,30 @@ class Standing:
         self._bound_index = 0
 
     def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
-        """A peer that has decided something proves that the cluster is not new. One that joins later proves nothing."""
+        """Records a peer's handshake. A peer that is not fresh proves that the cluster already exists.
+
+        Only fresh founders count towards a new cluster. A fresh node that joins later proves nothing.
+        """
         if not peer_is_fresh:
             self._may_be_new = False
         elif peer in self._founders:
             self._new_peers.add(peer)
 
     def founds_cluster(self, now: float) -> bool:
-        """A majority of the founders, this member among them, have never decided anything: the cluster is new."""
+        """Counts down the founding wait. Returns True once it is over and the cluster is known to be new.
+
+        That needs a majority of fresh founders, this member included, and no sign of an existing cluster.
+        """
         if self._looked_at is not None:
             self._wait_s -= min(now - self._looked_at, _LONGEST_LOOK_S)
         self._looked_at = now
         return self._may_be_new and self._wait_s <= 0 and 2 * (len(self._new_peers) + 1) > len(self._founders)
 
     def leader_heard(self, leader: str, term: int, last_index: int) -> None:
-        """An append of the leader of `term`, with entries up to `last_index`.
+        """Records an append that ends at `last_index`. A leader's first append sets the index that recovery must pass.
 
-        The first one on a connection begins at the leader's last entry, or after it, so no entry beyond it was
-        proposed before this member came back. Another leader, or the same in another term, is a new beginning.
+        The first append on a connection reaches the end of the leader's log. So any later entry was proposed after this
+        member came back. A new leader or a new term sets the bound again.
         """
         self._may_be_new = False
         if self._leader != (leader, term):
@@ -106,7 +115,10 @@ class Standing:
         self._leader = None
 
     def caught_up_with(self, durable_commit_index: int, commit_term: int | None, term: int) -> str | None:
-        """The leader of `term`, if what it committed and is on this disk goes beyond the bound, in an own entry."""
+        """Returns the leader of `term` if this member has recovered under it, or else None.
+
+        That needs an entry of `term` which is committed, on this disk, and past the bound of `leader_heard`.
+        """
         if self._leader is None or self._leader[1] != term or commit_term != term:
             return None
         return self._leader[0] if durable_commit_index > self._bound_index else None
@@ -118,13 +130,13 @@ class Standing:
 
 @dataclass(slots=True)
 class LeadershipTransfer:
-    """One attempt of the leader of `term` to give its leadership away, given up at `deadline`.
+    """One attempt of the leader of `term` to transfer leadership. It is abandoned at `deadline`.
 
-    It is the leadership transfer of Ongaro's dissertation, section 3.10. A leader that just stops leaves the cluster
-    without one for an election timeout. Instead it proposes nothing more, and replicates until the follower with the
-    most of its log has all of it. Then it asks that follower to stand for election at once (`TimeoutNow`). The follower
-    asks for no pre-votes, and its requests for votes say that they come at the leader's wish, so that those who hear
-    the leader vote all the same. Safety does not depend on any of it: the election is one like every other.
+    See Ongaro's dissertation, section 3.10. If a leader just stopped, the cluster would have none for an election
+    timeout. Instead the leader stops proposing, and replicates until its most advanced follower has the whole log. Then
+    it tells that follower to campaign at once (`TimeoutNow`). The follower skips the pre-vote. It marks its vote
+    requests as a transfer, so that voters who still hear the leader answer them. Safety depends on none of this: the
+    election itself is an ordinary one.
     """
 
     successor: str
@@ -133,9 +145,9 @@ class LeadershipTransfer:
     has_asked: bool = False
 
     def is_over(self, own_id: str, term: int, leader: str | None, connected: Container[str], now: float) -> bool:
-        """Whether it has led to another leader, or never will. `term` and `leader` are those that the member knows.
+        """Whether the transfer has succeeded or failed, given the `term` and `leader` that this member knows.
 
-        Between two leaders it is not over: whoever waits for it wants to know the next one.
+        While no leader is known it goes on until the deadline, since callers wait to learn the next leader.
         """
         if now >= self.deadline:
             return True
@@ -145,10 +157,10 @@ class LeadershipTransfer:
 
 
 def choose_successor(followers: Mapping[str, Progress], quiet: Container[str]) -> str | None:
-    """Who could lead soonest: of the voters, the one that holds most of the log, and of equals the first by name.
+    """Returns the voter with the most of the log, or None if none can take over. The name breaks ties.
 
-    Those in `quiet`, who have not answered lately, come last: a process that hangs holds no less of an idle log than
-    the others. Who waits for a snapshot is not considered, nor who has not yet said that it may vote. O(followers).
+    Peers in `quiet` have not answered lately, and come last: in an idle cluster, even a hung process has the whole log.
+    Peers that need a snapshot, or have not yet said that they may vote, are left out. O(followers).
     """
     able = [peer for peer, progress in followers.items() if progress.is_voter and not progress.needs_snapshot]
     return min(able, key=lambda peer: (peer in quiet, -followers[peer].match_index, peer), default=None)

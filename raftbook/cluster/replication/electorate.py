@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Who votes by a member's log, who else gets the log, and which of them are connected."""
+"""The voters according to this member's log, the observers, and which of them are connected."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ def listed_voters(journal: Journal, founders: Voters) -> Voters:
 class Electorate:
     def __init__(self, founders: Voters, journal: Journal, core: RaftCore, transport: PeerTransport) -> None:
         self.voters = listed_voters(journal, founders)
-        """Every majority is one of these."""
+        """The nodes among which majorities are counted."""
         self.observers: Collection[str] = ()
-        """A leader sends its log to these too."""
+        """The nodes without a vote to which a leader also sends its log."""
         self._founders = founders
         self._journal = journal
         self._core = core
         self._transport = transport
 
     def follow_list(self) -> None:
-        """Call this when the log has changed."""
+        """Adopts the newest list of voters in the log. Call it after the log has changed."""
         voters = listed_voters(self._journal, self._founders)
         if voters != self.voters:
             self.voters = voters
@@ -49,5 +49,5 @@ class Electorate:
 
     @property
     def is_dispensable(self) -> bool:
-        """The other voters that are connected are a majority without this member."""
+        """Whether the other connected voters form a majority without this member."""
         return is_majority(self.voters, self.connected_voters)

@@ -29,9 +29,9 @@ from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 
 
 class FollowerSide:
-    """It owns the comparisons of this log with those of leaders, and the snapshot that is coming in.
+    """Handles a leader's appends, commit notices and snapshot chunks.
 
-    Whoever drives the member prepares an `installation` where there is one, elsewhere, and calls `install`.
+    When `installation` is set, the member's driver prepares it off the event loop, and then calls `install`.
     """
 
     def __init__(
@@ -59,28 +59,28 @@ class FollowerSide:
         self._outbox = outbox
         self._comparisons: dict[str, Comparison] = {}
         self._agreed_indexes = agreed_indexes
-        """By peer: up to where its state had the same digest as this one. So far, the logs need not be compared."""
+        """For each peer, the last index at which both states had the same digest. The logs are compared from there."""
         self._collector = SnapshotCollector(snapshots)
         self._collected: tuple[SnapshotInfo, Comparison] | None = None
-        """A snapshot that has come from the leader, until it is installed or has failed."""
+        """A fully received snapshot, and the comparison with its sender's log. Kept until it is installed or fails."""
         self.installation: Installation | None = None
         """A snapshot that has come from the leader and is to be prepared (see Installation)."""
         self.lacks_space_bytes = 0
-        """How large a snapshot from the leader was, for which the disk had no space."""
+        """The size of the leader's snapshot if it did not fit on the disk, or else 0."""
 
     def connected(self, peer: str) -> None:
-        """On a new connection, the logs are compared anew."""
+        """Forgets the comparison with this peer's log, since each connection starts a new one."""
         self._comparisons.pop(peer, None)
 
     def elected(self) -> None:
-        """A leader needs no snapshot from a peer."""
+        """Drops a partly received snapshot, which a leader does not need."""
         self._collector.abort()
 
     # Entries.
 
     def on_append(self, peer: str, append: AppendEntries) -> None:
         for _term, command in append.entries:
-            # Whatever is wrong with an entry must show before anything of the append is in the log.
+            # Decode first, so that a malformed entry raises before any part of the append is in the log.
             decode_voters(command)
             decode_cluster_id(command)
         comparison = self._comparison_with(peer, append.term)
@@ -113,12 +113,15 @@ class FollowerSide:
             self._core.commit(min(notice.commit_index, comparison.index))
 
     def _answer_append(self, peer: str, index: int, next_index: int, *, success: bool) -> None:
-        """`index` is the last that agrees with the leader's log or, without success, the one that does not."""
+        """Replies once the log is on disk. `index` is the last matching index or, on failure, the rejected one."""
         is_voter = self._voter_side.is_trusted
         self._outbox.send(peer, AppendReply(self._core.term, index, next_index, success=success, is_voter=is_voter))
 
     def _comparison_with(self, peer: str, term: int) -> Comparison | None:
-        """`peer` says that it leads `term`. None if that term is over."""
+        """Returns the comparison with the log of `peer`, which claims to lead `term`.
+
+        If that term is outdated, it tells the peer and returns None. Raises if this member leads the same term.
+        """
         if term < self._core.term:
             self._transport.send(peer, TermNotice(self._core.term))
             return None
@@ -131,16 +134,17 @@ class FollowerSide:
         return comparison
 
     def _is_unproven(self, comparison: Comparison) -> bool:
-        """A leader without a vote by this log was removed, or has got its vote later.
+        """Whether the leader is not a voter in this log, and has not yet shown all entries that are committed here.
 
-        It is followed only when it has shown all that is committed here, and so its own removal if there is one.
+        Such a leader was either removed, or got its vote later. It is followed only after it has shown these entries,
+        which include its removal if there was one.
         """
         return comparison.index < self._journal.commit_index and comparison.leader not in self._electorate.voters
 
     def _conflict(self, peer: str, conflict: Conflict) -> Exception:
-        """A leader that has no vote by this log only loses its connection, if the log can be trusted.
+        """Returns the error to raise when a leader's log conflicts with this one.
 
-        Otherwise this member stops.
+        Usually it stops this member. If this log is trusted and gives the leader no vote, it only ends the connection.
         """
         what = f"{peer} leads with a log that differs from that of {self._node_id} at entry {conflict.log_index}"
         if peer in self._electorate.voters or not self._voter_side.is_trusted:
@@ -149,7 +153,7 @@ class FollowerSide:
 
     def _follow(self, peer: str, term: int) -> None:
         if peer != self._core.leader:
-            # It may hold the entries for which another leader had to send a snapshot.
+            # A new leader may still have the entries, so that no snapshot is needed.
             self.lacks_space_bytes = 0
         self._voter_side.leader_heard()
         self._core.follow(peer, term)
@@ -165,7 +169,7 @@ class FollowerSide:
             raise self._conflict(peer, is_held)
         is_only_voter = self._voter_side.is_voter and self._electorate.voters == (self._node_id,)
         if is_only_voter and chunk.index > self._journal.last_index:
-            # Nothing was ever committed without the only voter, so it can lack nothing of its own cluster's log.
+            # The only voter has every committed entry of its cluster, so this snapshot is from another log.
             raise self._conflict(peer, Conflict(chunk.index))
         self._follow(peer, chunk.term)
         if is_held:
@@ -177,7 +181,7 @@ class FollowerSide:
             whole, _ = self._collected
             if (chunk.index, chunk.snapshot_term, chunk.digest) == (whole.index, whole.term, whole.digest):
                 self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, whole.size_bytes))
-            # Another one has to wait, and its leader sends it again after a while.
+            # A different snapshot is ignored for now. Its leader sends it again later.
             return
         try:
             received_bytes, info = self._collector.add(chunk)
@@ -185,7 +189,7 @@ class FollowerSide:
             message = f"{peer} sent a snapshot that differs from its announcement: {error}"
             raise ProtocolError(message) from error
         except StorageFullError:
-            # The leader is not answered; it begins anew after a while, or when this member has said that it has space.
+            # Do not answer. The leader starts again after a while, or when this member reports free space.
             self._collector.abort()
             self.lacks_space_bytes = chunk.size_bytes
             return
@@ -196,19 +200,23 @@ class FollowerSide:
             self.begin_installation()
 
     def begin_installation(self) -> None:
-        """A snapshot is compared with the state, so that must have all that is known to be committed."""
+        """Sets `installation` for a fully received snapshot, once all committed entries are applied.
+
+        It waits for them because the snapshot is checked against the current state.
+        """
         if self._collected is None or self.installation is not None:
             return
         info, comparison = self._collected
         if comparison is not self._comparisons.get(comparison.leader) or comparison.term != self._core.term:
-            # On another connection, this member may get entries after it. Otherwise it is sent again.
+            # The connection or the term has changed, so this member may get entries past the snapshot. Drop it. The
+            # leader sends it again if it is still needed.
             self._collected = None
             self._snapshots.drop_incoming()
         elif self._core.applied_index == self._core.commit_index:
             self.installation = Installation(info, self._snapshots, self._replica)
 
     def install(self, installation: Installation) -> None:
-        """It has been prepared: its state is this member's, unless that has come as far."""
+        """Adopts the state of a prepared snapshot, unless its index is already applied, and tells the leader."""
         assert installation is self.installation
         self.installation = self._collected = None
         info = installation.info
@@ -223,13 +231,14 @@ class FollowerSide:
             self._core.applied_index = info.index
             self._core.commit(info.index)
         for comparison in self._comparisons.values():
-            # What a snapshot covers is committed. The leader may be another one by now, and may not have spoken lately.
+            # A snapshot covers only committed entries, so it holds for every leader. The leader may have changed
+            # meanwhile, and may not have sent anything lately.
             comparison.index = max(comparison.index, info.index)
             if comparison.term == self._core.term:
                 self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
-        """It could not be prepared: the leader has to send one from the beginning."""
+        """Drops a snapshot that could not be prepared, and asks the leader to start again."""
         assert installation is self.installation
         self.installation = self._collected = None
         self._snapshots.drop_incoming()

@@ -1,16 +1,16 @@
 # Compiled with mypyc.
-"""What of a leader's message may reach PySyncObj's core: pure decisions over the log as it stands.
+"""Checks a leader's messages against this log before PySyncObj's core sees them. These are pure decisions.
 
-The core (0.3.17) believes too much. It truncates its log after every append, also where nothing is in conflict; it
-raises its commit index to entries that nobody compared with the leader's; it acknowledges its whole log where only a
-part was verified. So each append passes through a `Comparison`, which states what was *verified* (the last index up to
-which this log is now known to equal the leader's), and hands on only what is new or in conflict.
+The core (0.3.17) has three faults here. It truncates its log after every append, even without a conflict. It commits
+entries that were never compared with the leader's. And it acknowledges its whole log when only a part was verified. So
+each append passes through a `Comparison`. That finds the *verified* index, up to which this log is known to equal the
+leader's, and passes on only new or conflicting entries.
 
-Raft itself believes too much if an operator has made a mistake. It takes two entries of one index and term to be the
-same. That is wrong between two clusters, or two copies of one. So a follower has each new leader send the last
-committed entry with commands once more, and all after it, and compares the bytes. Such an entry holds a time in
-nanoseconds: if it is the same in two logs, so is all before it. This costs one round trip, and works with every
-release. Right after a snapshot, the log may hold no such entry. Then the digests show a difference a moment later.
+Raft itself assumes that two entries with the same index and term are equal. After an operator's mistake, that can be
+false: they may be from two clusters, or two copies of one. So a follower makes each new leader resend its log from the
+last committed entry with commands, and compares the bytes. Such an entry holds a time in nanoseconds, so if it is equal
+in two logs, all earlier entries are too. This costs one round trip, and works with every release. Right after a
+snapshot, the log may hold no such entry. Then the digests reveal a difference a moment later.
 
 Rules that this file owns:
 - An entry that is held with the same index, term and bytes is not touched.
@@ -30,7 +30,7 @@ from raftbook.errors import LogConflictError
 
 
 class Mismatch(NamedTuple):
-    """The append does not follow what was compared. The leader should go on from `next_index`."""
+    """The append starts past the verified part of the log. The leader should resend from `next_index`."""
 
     next_index: int
 
@@ -51,7 +51,10 @@ class Verified(NamedTuple):
 
 
 class Comparison:
-    """Of this log with that of `leader` in `term`, on one connection. Appends may follow entries up to `index`."""
+    """Tracks how far this log matches that of `leader`, for one term and one connection.
+
+    An append is accepted only if its previous entry is at or before `index`.
+    """
 
     def __init__(self, log: Journal, leader: str, term: int) -> None:
         self.leader = leader
@@ -64,11 +67,14 @@ class Comparison:
     def review_append(
         self, previous: tuple[int, int], leader_commit_index: int, entries: Sequence[tuple[int, bytes]]
     ) -> Mismatch | Conflict | Verified:
-        """Decide what an append with `previous` (index, term) and `entries` (term, command) means. O(entries)."""
+        """Compares an append with this log, and advances `index` if it fits. O(entries).
+
+        `previous` is (index, term), and each entry is (term, command).
+        """
         log, (index, term) = self._log, previous
         verified_index = index + len(entries)
         if verified_index and not self._has_seen_end:
-            # The first append reaches the end of the leader's log. Only a heartbeat at index 0 says nothing of it.
+            # A leader's first append reaches the end of its log, unless it is a heartbeat at index 0.
             if verified_index < log.commit_index:
                 return Conflict(verified_index + 1)
             self._has_seen_end = True
@@ -94,9 +100,10 @@ class Comparison:
         return Verified(verified_index, min(leader_commit_index, verified_index), (before_index, before_term), fresh)
 
     def review_snapshot(self, index: int, term: int) -> Conflict | bool:
-        """The leader offers a snapshot at `index`, whose entry has `term`. True if this log was compared so far.
+        """Checks an offered snapshot. Returns True if this log is verified up to `index`, so that it is not needed.
 
-        Otherwise it is needed, even if the log holds an entry of that term: the leader cannot show its own any more.
+        Otherwise it is needed even if the log has an entry with this index and term, since the leader can no longer
+        send its own entry for comparison.
         """
         return Conflict(index) if self._contradicts(index, term) else index <= self.index
 
@@ -106,7 +113,7 @@ class Comparison:
 
 
 def log_conflict(what: str) -> LogConflictError:
-    """`what` has shown that two logs differ. Only the operator knows which one is right."""
+    """Returns the error that stops a node when two logs differ, since only the operator knows which one is right."""
     return LogConflictError(
         f"{what}. So one of the nodes runs from an old copy, runs twice, or belongs to another cluster of this name. "
         "This node stops and keeps its log. Compare the folders with `raftbook log dump`; stop the nodes that have the "

@@ -49,7 +49,7 @@ class Journal:
     """
 
     def __init__(self, wal: WriteAheadLog, recovered: RecoveredLog, snapshot_voters: Voters | None = None) -> None:
-        """`snapshot_voters`: the list that the newest snapshot holds, if it holds one."""
+        """`snapshot_voters` is the list of voters in the newest snapshot, if that has one."""
         self._wal = wal
         self.term = recovered.term
         self.voted_for = recovered.voted_for
@@ -58,17 +58,18 @@ class Journal:
         self._totals: list[int] = list(accumulate([len(entry.command) for entry in self._entries]))
         """The running total of the commands' bytes, at each entry."""
         self._lists = [ListedVoters(recovered.base_index, snapshot_voters)]
-        """The list at the base, or a later one that is committed too, and those of the entries."""
+        """The lists of voters, oldest first: that of the newest snapshot or the base, and then those in entries."""
         self._id_index = 0
-        """Of the newest entry that was added with the id of the cluster. It may have been cut off since."""
+        """The index of the newest entry with the cluster id. That entry may have been truncated since."""
         for entry in self._entries:
             self._note(entry)
         self.committed(max(recovered.base_index, self._evidently_committed_index()))
 
     def _evidently_committed_index(self) -> int:
-        """A leader proposes commands only after it has committed its no-op.
+        """Returns the index of the last no-op that is followed by commands of the same term, or 0.
 
-        So the entries prove something even in the log of a release that did not write its commit index down.
+        That no-op is committed, since a leader proposes commands only afterwards. This gives a commit index even for
+        the log of a release that did not store one.
         """
         no_op, index = self._entries[0], 0
         for entry in self._entries:
@@ -78,7 +79,7 @@ class Journal:
                 index = no_op.index
         return index
 
-    # What the core asks for.
+    # Methods for PySyncObj's core.
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -108,7 +109,7 @@ class Journal:
         self.voted_for = voted_for
         self._wal.record_vote(term, voted_for)
 
-    # What the rest of the node asks for.
+    # Methods for the rest of the node.
 
     @property
     def base_index(self) -> int:
@@ -128,7 +129,7 @@ class Journal:
         return self._totals[-1] - self._totals[0]
 
     def bytes_between(self, after: int, upto: int) -> int:
-        """The size of the commands after one index, up to another. Both are held, or the base. O(1)."""
+        """Returns the size of the commands in (`after`, `upto`]. Both indexes must be held, or be the base. O(1)."""
         return self._totals[upto - self.base_index] - self._totals[after - self.base_index]
 
     @property
@@ -138,7 +139,7 @@ class Journal:
 
     @property
     def commit_index(self) -> int:
-        """The log is known to be committed up to here. The next process finds what was recorded of it."""
+        """The highest index known to be committed. A restart finds only the value that was last written to disk."""
         return self._wal.commit_index
 
     def committed(self, index: int) -> None:
@@ -146,12 +147,12 @@ class Journal:
 
     @property
     def is_durable(self) -> bool:
-        """All that was put into the log is on this node's disk, term and vote included."""
+        """Whether the whole log, the term and the vote are on this node's disk."""
         return self._wal.durable_position >= self._wal.position
 
     @property
     def newest_list(self) -> ListedVoters:
-        """Who votes by this log, committed or not."""
+        """The newest list of voters in this log, committed or not."""
         return self._lists[-1]
 
     @property
@@ -183,14 +184,14 @@ class Journal:
         return self._entries[index - self.base_index].command
 
     def last_regular_index(self, upto: int) -> int | None:
-        """Of the last entry with commands that is held, up to `upto`. O(other entries after it)."""
+        """Returns the index of the last held entry with commands at or before `upto`. O(entries skipped)."""
         for index in range(upto, self.base_index, -1):
             if self.command_at(index)[:1] == REGULAR_COMMAND:
                 return index
         return None
 
     def batch_from(self, index: int, end_index: int, limit_bytes: int) -> Sequence[JournalEntry]:
-        """Entries from `index` to `end_index`, at least one if there is one, until their commands exceed `limit_bytes`.
+        """Returns the entries from `index` to `end_index` that fit in `limit_bytes`. The first may exceed it.
 
         O(entries returned): a follower that is far behind must not make the leader copy the whole log.
         """
@@ -206,7 +207,7 @@ class Journal:
         return self._entries[start:end]
 
     def oldest_index_within(self, limit_bytes: int, limit_entries: int, upto: int) -> int:
-        """The lowest base after which the entries up to `upto` fit both limits: what compaction may forget.
+        """Returns the index to compact to, so that the remaining entries up to `upto` fit both limits.
 
         O(entries that fit).
         """

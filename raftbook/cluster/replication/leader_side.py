@@ -33,7 +33,7 @@ _NEVER: Final = float("inf")
 
 
 class LeaderSide:
-    """It owns what is known of each follower, the snapshots that go out, the commit notices, and a transfer."""
+    """Owns the followers' progress, outgoing snapshots, commit notices and leadership transfers."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class LeaderSide:
         self._notices = CommitNotices(settings.notice_wait_s)
         self._transfer: LeadershipTransfer | None = None
         self.resignation = ""
-        """Why this member leads no longer, in words; it means nothing before it has led."""
+        """The reason why this member last lost leadership, as text. It is meaningful only after such a loss."""
         self._sender = SnapshotSender(snapshots, transport.send)
         self._replicator = Replicator(journal, self._send_append, settings)
 
@@ -82,7 +82,7 @@ class LeaderSide:
         return self._replicator.term == self._core.term
 
     def begin(self) -> None:
-        """Call this after an election. The new leader knows nothing of its followers yet."""
+        """Resets the followers' progress for a new term. Call it after winning an election."""
         noop_index = self._core.noop_index
         assert noop_index is not None
         self._sender.forget_all()
@@ -100,12 +100,15 @@ class LeaderSide:
         if self._voter_side.is_patient:
             self._core.excuse_silence()
         if len(self._electorate.voters) > 1 and self._disk.stalls:
-            # Its followers would wait for its disk for ever: a commit needs the leader's own.
+            # A commit needs the leader's own disk, so the cluster would wait for ever.
             self.resign(f"its disk has not written anything for {self._settings.fallback_timeout_s:g} s")
             self._voter_side.postpone_election()
 
     def after_tick(self, *, has_led: bool) -> None:
-        """`has_led` says whether this member led before the core's tick."""
+        """Sends due commit notices, advances a leadership transfer, and records why the core stepped down.
+
+        `has_led` says whether this member led before the core's tick.
+        """
         if not self._leads:
             if has_led:
                 self.resignation = f"it had no answer from a majority for {self._settings.fallback_timeout_s:g} s"
@@ -118,13 +121,16 @@ class LeaderSide:
 
     @property
     def ready_to_propose(self) -> bool:
-        """It leads, means to stay, and has applied its term's no-op, so all that any earlier leader committed."""
+        """Whether this member leads, is not transferring leadership, and has applied its term's no-op.
+
+        With the no-op, it has applied all that earlier leaders committed.
+        """
         noop_index = self._core.noop_index
         has_applied = noop_index is not None and self._core.applied_index >= noop_index
         return self._leads and has_applied and not self.is_transferring
 
     def propose(self, entry: bytes, entered_at: Sequence[str] = ()) -> int:
-        """Append `entry` to the log of the leader that this node is; returns its index.
+        """Appends `entry` to the log, sends it to the followers, and returns its index. Requires `ready_to_propose`.
 
         `entered_at` are the nodes whose clients wait for it.
         """
@@ -132,7 +138,7 @@ class LeaderSide:
         return self._propose(REGULAR_COMMAND + entry)
 
     def propose_cluster_id(self, cluster_id: str) -> int:
-        """As `propose`, of the entry with the id (binding.py)."""
+        """Proposes the entry with the cluster id (binding.py), and returns its index."""
         return self._propose(encode_cluster_id(cluster_id))
 
     def _propose(self, command: bytes) -> int:
@@ -143,7 +149,7 @@ class LeaderSide:
 
     @property
     def may_propose_voters(self) -> bool:
-        """It leads, and has committed an entry of its term and the newest list of voters."""
+        """Whether a membership change may begin: this leader can propose, and the previous change is committed."""
         return self.ready_to_propose and self._core.durable_commit_index >= self._journal.newest_list.index
 
     def propose_voters(self, voters: Voters) -> int:
@@ -168,7 +174,7 @@ class LeaderSide:
             self._replicate_to(peer)
 
     def committed(self, index: int) -> None:
-        """Tells the others before this member applies the entries, so that all apply them at the same time."""
+        """Announces a new commit index. Call it before applying the entries, so that all nodes work in parallel."""
         if self._notices.commit_index < index:
             self._notices.committed(index, self._clock())
             self._send_notices()
@@ -178,7 +184,7 @@ class LeaderSide:
             self._transport.flush()
 
     def show_leadership(self) -> None:
-        """Says that this member still leads."""
+        """Sends the voters a commit notice as a heartbeat, so that they start no election."""
         self._transport.send_many(
             self._electorate.connected_voters, CommitNotice(self._core.term, self._core.durable_commit_index)
         )
@@ -197,7 +203,7 @@ class LeaderSide:
         if self._replicator.progress(peer).needs_snapshot and peer not in self._replicator.paused:
             self._sender.offer(peer, self._core.term, self._clock())
 
-    # What it knows of its followers.
+    # The followers' progress.
 
     def on_append_reply(self, peer: str, reply: AppendReply) -> None:
         self._voter_side.adopt_term(reply.term)
@@ -222,7 +228,7 @@ class LeaderSide:
             self._sender.answered(peer, reply, self._core.term, self._clock())
 
     def synced(self) -> None:
-        """An acknowledgement counts only as far as this member's own disk has come."""
+        """Updates the core's match indexes after a sync, since they are capped at the leader's own durable index."""
         for peer in self._electorate.connected_voters:
             self._core.set_match_index(peer, self._replicator.countable_match(peer))
 
@@ -235,7 +241,7 @@ class LeaderSide:
         self._sender.forget(peer)
 
     def set_paused(self, peer: str, *, is_paused: bool) -> None:
-        """A peer is paused while it has no space: whenever this member leads, it sends it heartbeats alone."""
+        """Pauses or resumes replication to a peer with a full disk. A paused peer gets only heartbeats, in any term."""
         if not is_paused:
             self._replicator.paused.discard(peer)
         elif peer not in self._replicator.paused:
@@ -243,7 +249,7 @@ class LeaderSide:
             self._sender.forget(peer)
 
     def followers(self) -> dict[str, Follower]:
-        """What this leader knows of those that it feeds. O(nodes)."""
+        """Returns the status of each connected voter and observer. O(nodes)."""
         answered_since = self._clock() - self._settings.election_timeout_min_s
         found = {}
         for peer in self._electorate.connected_followers:
@@ -257,7 +263,10 @@ class LeaderSide:
         return found
 
     def needed_index(self) -> int:
-        """The connected followers still need the entries after this one, as far as is known."""
+        """Returns the highest index to which the log can be compacted without losing entries that a follower needs.
+
+        Only connected followers that are not paused count.
+        """
         needed_index = self._journal.last_index
         if self._leads and self.has_begun:
             for peer in self._electorate.connected_followers:
@@ -270,23 +279,21 @@ class LeaderSide:
 
     @property
     def is_transferring(self) -> bool:
-        """From `transfer_leadership` until it knows another leader or, for want of one, has given the attempt up."""
+        """Whether a leadership transfer is under way. It ends when another leader is known, or when it is abandoned."""
         return self._transfer is not None
 
     @property
     def transfer_ends_at(self) -> float:
-        """When the attempt is given up. Infinity without one."""
+        """The deadline of the leadership transfer, or infinity if there is none."""
         return _NEVER if self._transfer is None else self._transfer.deadline
 
     def transfer_leadership(self, among: Sequence[str] | None = None) -> bool:
-        """Begin to give leadership away, to the follower that can take it soonest (see LeadershipTransfer).
+        """Starts a leadership transfer to the follower that can take over soonest (see LeadershipTransfer).
 
-        `among`, where given, are the only ones that are wanted.
+        `among` limits the choice of followers. Nothing can be proposed while `is_transferring`. The attempt is
+        abandoned after `election_timeout_max_s` at most, and may then be repeated.
 
-        From now on nothing can be proposed here, until another member leads or, after `election_timeout_max_s` at
-        most, the attempt is given up; `is_transferring` tells, and then it may be tried again.
-
-        Returns True if an attempt is under way, False if this member does not lead or nobody could take over.
+        Returns True if an attempt is under way, and False if this member does not lead or nobody can take over.
         """
         self._mind_transfer()
         if not self._leads:
@@ -304,7 +311,7 @@ class LeaderSide:
         return True
 
     def _mind_transfer(self) -> None:
-        """Ask the successor to stand as soon as it holds the whole log, and end an attempt that is over."""
+        """Tells the successor to campaign once it has the whole log, and clears a transfer that is over."""
         attempt = self._transfer
         if attempt is None:
             return

@@ -1,4 +1,4 @@
-"""Who votes: the lists of voters in the log, and a leader's next step towards the voters that are wanted. Pure.
+"""Membership changes: the lists of voters in the log, and a leader's next safe change of them. Pure.
 
 A list of voters is an entry of the log: the byte `VOTERS_COMMAND`, then the sorted ids as canonical CBOR. These rules
 keep a change safe:
@@ -34,7 +34,7 @@ from raftbook.errors import ProtocolError
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
 Voters = tuple[str, ...]
-"""Sorted ids."""
+"""The node ids of the voters, sorted."""
 
 VOTERS_COMMAND: Final = b"\x04"
 """First byte of a list of voters in the core's log. PySyncObj knows the bytes 0 to 3, and passes over this one."""
@@ -57,7 +57,7 @@ def decode_voters(command: bytes) -> Voters | None:
         return None
     try:
         voters = msgspec.convert(decode_item(command[1:]), tuple[NodeId, ...])
-    except ValueError as error:  # msgspec.ValidationError is one.
+    except ValueError as error:  # This includes msgspec.ValidationError.
         raise ProtocolError(f"an entry of the log is not a valid list of voters: {error}") from error
     if not voters or any(second <= first for first, second in pairwise(voters)):
         raise ProtocolError(f"the voters in an entry of the log are not sorted, or there are none: {voters}")
@@ -65,42 +65,43 @@ def decode_voters(command: bytes) -> Voters | None:
 
 
 def is_majority(voters: Voters, nodes: Collection[str]) -> bool:
-    """Whether `nodes`, among which there may be others, are more than half of `voters`."""
+    """Whether `nodes` include more than half of `voters`."""
     return 2 * len({*voters}.intersection(nodes)) > len(voters)
 
 
 class Follower(NamedTuple):
-    """What a leader knows of another node."""
+    """The status of another node, as the leader sees it."""
 
     answers: bool
     """It has answered lately."""
     is_trusted: bool
-    """It says that its disk holds all that it ever promised, so that its vote may count."""
+    """It reports that it is not recovering (see `Standing`), so its vote may count."""
     missing_entries: int
     has_space: bool = True
     """Its disk has space for more entries."""
 
     @property
     def helps(self) -> bool:
-        """With its vote, it helps to commit entries."""
+        """Whether it can help to commit entries, given a vote."""
         return self.answers and self.is_trusted and self.has_space
 
 
 class VoterStep(NamedTuple):
-    """What a leader does next to get to the voters that are wanted. If it has to wait, `reason` says for what."""
+    """A leader's next action in a membership change. If the leader must wait, `reason` says for what."""
 
     voters: Voters | None = None
     """The list to propose."""
     transfers_leadership: bool = False
     needs_entry: bool = False
-    """An entry has to be committed, so that a node that is to vote can show that its disk can be trusted."""
+    """Whether the leader must commit an entry, which a future voter needs to finish its recovery."""
     reason: str = ""
 
 
 def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: Mapping[str, Follower]) -> VoterStep:
-    """By rules 1 and 5 to 7, from `voters`, the list in force. `followers` are those that are connected.
+    """Returns the next step from `voters` towards `wanted`, by rules 1 and 5 to 7. `followers` are the connected nodes.
 
-    First go voters that do not help. Then nodes get a vote, and only when all have theirs, the rest goes.
+    It first removes unwanted voters that cannot help to commit. Then it adds the missing voters. Only after that does
+    it remove the other unwanted ones.
     """
     helping = {leader, *(node for node, follower in followers.items() if follower.helps)}
     surplus = [voter for voter in voters if voter not in wanted]
@@ -127,7 +128,7 @@ _NO_TRUST: Final = "it has caught up and its disk can be trusted"
 
 
 def _obstacle(follower: Follower | None) -> str:
-    """What has to happen before a node can get a vote; empty if it can get one now."""
+    """Returns the condition that a node must still meet to get a vote, or "" if it is ready."""
     if follower is None:
         return "it is connected to the leader"
     if not follower.has_space:

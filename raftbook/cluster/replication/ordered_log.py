@@ -1,4 +1,4 @@
-"""What the rest of the node sees of the ordered log: its settings, how it stands, and the committed entries in order.
+"""The types between the replicated log and the rest of the node: settings, status, and the state machine's interface.
 
 Nothing outside `replication` knows which consensus library works behind it.
 """
@@ -26,11 +26,13 @@ class RaftSettings(NamedTuple):
     apply_slice_s: float = 0.005
     """Longest time that one tick spends on committed entries, so that heartbeats go out during a long replay."""
     notice_wait_s: float = 0.002
-    """How long a busy leader holds a commit notice back, since its next append says the same (commit_notices.py)."""
+    """The time for which a busy leader delays a commit notice, which its next append may replace
+    (commit_notices.py).
+    """
 
 
 class LogStatus(NamedTuple):
-    """How one member stands."""
+    """One member's Raft role, term and log indexes."""
 
     role: Role
     leader: str | None
@@ -43,11 +45,11 @@ class LogStatus(NamedTuple):
 
 
 class ReplicatedState(Protocol):
-    """What a snapshot holds."""
+    """The parts of the replicated state that replication itself reads."""
 
     @property
     def voters(self) -> Voters | None:
-        """The newest list of voters that the log had up to there, if it had one."""
+        """The newest list of voters that this state has applied, or None if the log had none."""
 
     @property
     def watermarks(self) -> Mapping[str, int]:
@@ -55,23 +57,23 @@ class ReplicatedState(Protocol):
 
 
 class StateReplica(Protocol):
-    """The state that the log feeds. Its methods never raise for anything that a log may hold."""
+    """The state machine to which committed entries are applied. Its methods raise on nothing that a log may hold."""
 
     @property
     def state(self) -> ReplicatedState:
-        """The present one."""
+        """The current state."""
 
     def apply(self, index: int, entry: bytes) -> None:
         """Execute one committed entry. Indexes rise, not always by one."""
 
     def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
-        """Entry `index` holds no commands. It may hold voters or an id, which the state keeps for its snapshots."""
+        """Applies an entry without commands. The state keeps its voters or its cluster id, if any, for snapshots."""
 
     def decode(self, body: bytes) -> ReplicatedState:
-        """The state in a snapshot. O(bytes). From any thread: it touches nothing of the present state.
+        """Decodes a snapshot's body. O(bytes). Any thread may call it, since it does not touch the current state.
 
-        SnapshotError: there is none in it.
+        Raises SnapshotError if the body is not a valid state.
         """
 
     def restore(self, index: int, state: ReplicatedState) -> None:
-        """Become the state that `decode` made of a snapshot which was taken at `index`."""
+        """Replaces the current state with a decoded snapshot that was taken at `index`."""

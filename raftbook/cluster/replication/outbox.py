@@ -35,7 +35,7 @@ class Outbox:
         self._held.append((position, peer, message))
 
     def release(self) -> None:
-        """Send what the disk has caught up with; of several acknowledgements to one peer only the furthest."""
+        """Sends the messages whose log position is now on disk. A peer gets only its highest acknowledgement."""
         due: list[tuple[str, Message]] = []
         furthest: dict[tuple[str, int], int] = {}
         while self._held and self._held[0][0] <= self._wal.durable_position:
@@ -46,7 +46,7 @@ class Outbox:
                 furthest[key] = max(message.match_index, furthest.get(key, 0))
         for peer, message in due:
             if isinstance(message, AppendReply) and message.success:
-                # The last need not say most: a heartbeat may fit at an earlier index than the entries before it.
+                # The latest may not be the highest: a heartbeat can match at a lower index than earlier appends.
                 if furthest.get((peer, message.term)) != message.match_index:
                     continue
                 del furthest[peer, message.term]
@@ -57,7 +57,7 @@ class Outbox:
 
 
 def _says_no_less(message: Message, held: Message) -> bool:
-    """Whether `message` is an acknowledgement that makes the one before it needless."""
+    """Whether `message` is an acknowledgement that supersedes `held`."""
     return (
         isinstance(message, AppendReply)
         and isinstance(held, AppendReply)

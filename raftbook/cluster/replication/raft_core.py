@@ -37,13 +37,13 @@ class RaftCore:
         """The other voters, and all others that were ever connected."""
         self._callbacks = callbacks
         self.commit_is_due = True
-        """An acknowledgement has come that may commit something, which `tick` finds out."""
+        """Whether the next `tick` must recompute the commit index, as after an acknowledgement of new entries."""
         self._review_at = float("-inf")
-        """Of a leader: when it has to step down, unless a majority has answered since."""
+        """The time at which a leader steps down, unless a majority has answered meanwhile."""
         self._core = make_core(self._self_node, list(nodes.values()), journal, callbacks, settings)
         self._journal = journal
 
-    # What the core knows.
+    # The core's state.
 
     @property
     def role(self) -> int:
@@ -67,7 +67,7 @@ class RaftCore:
 
     @property
     def durable_commit_index(self) -> int:
-        """Up to here entries are committed and on this disk: a single node commits in memory before it has synced."""
+        """The last index that is both committed and on this disk. A lone voter commits in memory before it syncs."""
         return min(self.commit_index, self._journal.durable_index)
 
     @property
@@ -95,24 +95,24 @@ class RaftCore:
         self._core._SyncObj__lastResponseTime[self._node(peer)] = self._clock()
 
     def excuse_silence(self) -> None:
-        """A leader counts all peers as if they had just answered."""
+        """Treats all peers as if they had just answered, so that the leader does not step down."""
         times = self._core._SyncObj__lastResponseTime
         for node in times:
             times[node] = self._clock()
 
     def answered_at(self, peer: str) -> float:
-        """When `peer` last answered this leader. For a voter at least when it got its vote, or this leader began."""
+        """Returns the time of `peer`'s last answer. For a voter, the election and getting its vote count as answers."""
         return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))
 
-    # What is done to the core.
+    # Operations on the core.
 
     def set_voters(self, voters: Voters) -> None:
-        """Whom it asks for votes, and whose acknowledgements commit, besides this member."""
+        """Tells the core which nodes count in elections and commits."""
         core = self._core
         others = {self._node(voter) for voter in voters if voter != self._self_node.id}
         for node in others - core._SyncObj__otherNodes:
             core._SyncObj__raftMatchIndex[node] = 0
-            # Otherwise a leader would miss its answers at once, and step down.
+            # Count a new voter as just heard, or the leader might step down at once.
             core._SyncObj__lastResponseTime[node] = self._clock()
         core._SyncObj__otherNodes = others
         self.commit_is_due = True
@@ -137,7 +137,7 @@ class RaftCore:
                 self.commit_is_due = not core._SyncObj__otherNodes
                 core.doTick(0.0)
                 if self.commit_is_due:
-                    # Who alone has a vote commits by itself, also what its disk does not have yet. Count that again.
+                    # A lone voter's core also commits entries that are not on disk yet. Undo that part.
                     core._SyncObj__raftCommitIndex = min(self.commit_index, self._journal.durable_index)
                 self._review_at = self._majority_answered_at() + self._settings.fallback_timeout_s
                 return
@@ -152,7 +152,7 @@ class RaftCore:
         return float(answered_at[(len(answered_at) - 1) // 2])
 
     def add(self, command: bytes) -> int:
-        """Append a command to the log; returns its index. The caller knows that this node leads, and sends it."""
+        """Appends a command to the leader's log, and returns its index. The caller must replicate it."""
         assert self.role == LEADER
         index = self._journal.last_index + 1
         self._journal.add(command, index, self.term)
@@ -176,7 +176,7 @@ class RaftCore:
         """Stand for election now: the core raises its term, votes for itself and asks for votes."""
         self._core._SyncObj__raftElectionDeadline = float("-inf")
         self._core.doTick(0.0)
-        # Also where the core could not: it must not do so later, when nobody has granted a pre-vote.
+        # Reset the deadline even if the core did not campaign. It must not do so later, without a pre-vote.
         self._core._SyncObj__raftElectionDeadline = self._clock() + NEVER_S
 
     def vote_requested(self, peer: str, term: int, last_index: int, last_term: int) -> None:
@@ -219,19 +219,19 @@ class RaftCore:
         self._core._SyncObj__raftLeader = self._node(peer)
 
     def step_down(self) -> None:
-        """Lead no longer: this member could not keep what a leader promises."""
+        """Becomes a follower that knows no leader."""
         self._core._SyncObj__setState(FOLLOWER)
         self._core._SyncObj__raftLeader = None
 
     def forget_leader(self) -> None:
-        """The leader has not been heard for long; whoever speaks next is followed."""
+        """Forgets the current leader after an election timeout. The next leader that is heard is followed."""
         self._core._SyncObj__raftLeader = None
 
     def vote_for(self, leader: str) -> None:
-        """A member that may vote from now on has no vote left in the term of the leader that it joined."""
+        """Records this term's vote as given to `leader`, so that a recovered member cannot vote twice in the term."""
         self._core._SyncObj__setCurrentTerm(self.term, leader)
 
     def commit(self, index: int) -> None:
-        """The entries up to `index` are known to be committed."""
+        """Raises the commit index to `index`. It never lowers it."""
         self._core._SyncObj__raftCommitIndex = max(self.commit_index, index)
         self._journal.committed(index)

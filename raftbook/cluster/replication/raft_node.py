@@ -49,7 +49,7 @@ from raftbook.cluster.replication.voter_side import VoterSide
 
 
 class RaftNode:
-    """It gives each message and each tick to the side that it concerns: voter, follower or leader.
+    """Dispatches each message and each tick to the voter, follower or leader side.
 
     Every method is quick, except that `tick` applies for up to `apply_slice_s`.
     """
@@ -72,9 +72,10 @@ class RaftNode:
         applied_index: int,
         agreed_indexes: Mapping[str, int],
     ) -> None:
-        """`founders` vote as long as the log has no list of voters. Without `may_found`, this one waits for a leader.
+        """`founders` are the voters until the log has a list of voters.
 
-        `applied_index`: the last entry that `replica` holds already, from a snapshot on this node's disk.
+        Without `may_found`, this member never starts a new cluster, but waits for a leader. `applied_index` is the last
+        entry that `replica` already has, from a snapshot on this node's disk.
         """
         voters = listed_voters(journal, founders)
         core = RaftCore(node_id=node_id, voters=voters, journal=journal, callbacks=self, clock=clock, settings=settings)
@@ -138,7 +139,7 @@ class RaftNode:
             TimeoutNow: self._as_voter.on_timeout_now,
         }
 
-    # What the driver calls.
+    # Methods for the driver.
 
     def received(self, peer: str, message: Message) -> None:
         self._handlers[type(message)](peer, message)
@@ -159,7 +160,7 @@ class RaftNode:
 
     @property
     def due_at(self) -> float:
-        """When `tick` has something to do if nothing else happens before, on the clock: a message or an election."""
+        """The time at which `tick` must run next if nothing arrives: for a heartbeat, a notice or a timeout."""
         due_at = self._as_leader.due_at if self.leads else self._as_voter.election_at
         return min(due_at, self._as_leader.transfer_ends_at)
 
@@ -183,23 +184,27 @@ class RaftNode:
             self._as_voter.leader_lost()
 
     def reminded(self, commit_index: int) -> None:
-        """A peer has seen this member with the committed entries up to there. If it lacks them, it is an old copy."""
+        """Handles a peer's report that this member once had committed entries up to `commit_index`.
+
+        If the log is shorter now, the folder is an old copy. The member then stops voting and leading until it
+        recovers.
+        """
         if self._as_voter.is_trusted and self._journal.last_index < commit_index:
             self._as_voter.distrust_old_copy()
             if self._core.role != FOLLOWER:
                 self._as_leader.resign("its folder is an old copy")
 
     def show_leadership(self) -> None:
-        """Call this in the middle of an entry that is long at all members. A leader says that it still leads."""
+        """Sends a leader's heartbeat. Every member calls it while it applies an entry that takes long on all nodes."""
         self._applier.note_long_work()
         if self.leads:
             self._as_leader.show_leadership()
 
     def compact(self, snapshot_index: int, keep_bytes: int, keep_entries: int) -> int:
-        """A snapshot at `snapshot_index` is durable: forget older entries, but keep some for followers that lag.
+        """Drops entries that the durable snapshot at `snapshot_index` covers, but keeps some for lagging followers.
 
-        A leader keeps twice as many bytes if it has to for a follower that takes long to catch up: by the time that
-        this has installed a large snapshot, it would need the next one, again and again.
+        A leader keeps up to twice `keep_bytes` if a follower still needs them. Otherwise a follower that installs a
+        large snapshot could need the next one as soon as it is done, again and again.
 
         Returns the new base index. The caller compacts the write-ahead log to it when no batch is under way.
         """
@@ -214,7 +219,7 @@ class RaftNode:
         self._journal.compact(index)
         return index
 
-    # What one side answers alone. It is described there.
+    # These delegate to one side, which documents them.
 
     @property
     def ready_to_propose(self) -> bool:
@@ -279,7 +284,7 @@ class RaftNode:
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
         self._as_follower.installation_failed(installation, lacks_space=lacks_space)
 
-    # What the core calls.
+    # Callbacks of the core.
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         self._as_voter.request_vote(peer, term, last_index, last_term)
@@ -288,7 +293,7 @@ class RaftNode:
         self._as_voter.grant_vote(peer, term)
 
     def replicate(self) -> None:
-        """The member leads, and has something to send. In a new term, that is the first sign of its election."""
+        """Sends entries or heartbeats. The core's first call in a term is how this member learns that it has won."""
         if not self._as_leader.has_begun:
             self._as_voter.elected()
             self._as_follower.elected()
@@ -307,12 +312,12 @@ class RaftNode:
             self._allow_for_long_entry(patience_s)
 
     def _allow_for_long_entry(self, duration_s: float) -> None:
-        """Its peers have to apply the same entry, so their silence is no failure."""
+        """Extends the timeouts after a long entry. Peers must apply it too, so their silence is no failure."""
         self._as_voter.extend_election_timeout(duration_s)
         self._core.excuse_silence()
         self._disk.excuse()
 
-    # How it stands.
+    # Status.
 
     @property
     def voters(self) -> Voters:
@@ -320,12 +325,12 @@ class RaftNode:
 
     @property
     def is_behind(self) -> bool:
-        """Committed and durable entries wait to be applied."""
+        """Whether committed and durable entries wait to be applied."""
         return self._core.applied_index < self.commit_index
 
     @property
     def awaits_tick(self) -> bool:
-        """After an acknowledgement: whether it gives the next `tick` anything to do."""
+        """Whether an acknowledgement has left work for `tick`: a possible commit, or a leadership transfer."""
         return self._core.commit_is_due or self._as_leader.is_transferring
 
     @property
@@ -350,7 +355,7 @@ class RaftNode:
 
     @property
     def in_flight(self) -> int:
-        """Entries of the log that are not applied here yet."""
+        """The number of log entries that are not applied here yet."""
         return self._journal.last_index - self._core.applied_index
 
     def status(self) -> LogStatus:

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""What the leader sends to each follower, and what the answers mean.
+"""Tracks each follower's progress, and decides which entries the leader sends to it.
 
-Takes the place of PySyncObj's sender, which copies the whole log for a follower that is far behind, goes back over
-what was acknowledged, and never limits what is under way. The states are those of etcd's raft (tracker/progress.go):
+It replaces PySyncObj's sender, which copies the whole log for a follower that is far behind, resends acknowledged
+entries, and has no flow control. The states are those of etcd's raft (tracker/progress.go):
 
 - *probing*: it is unknown where the follower's log agrees; one append is under way, and repeated without entries
   while no answer comes, so that a slow link is not flooded.
@@ -34,7 +34,7 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 
 @dataclass(slots=True)
 class Progress:
-    """What the leader knows of one follower."""
+    """The leader's record of how far one follower has the log."""
 
     next_index: int
     match_index: int = 0
@@ -42,7 +42,7 @@ class Progress:
     """Only the acknowledgements of voters count towards a commit."""
     is_probing: bool = True
     sent_at: float = float("-inf")
-    """When the last append was sent; minus infinity if nothing was sent since the follower is probed."""
+    """The time of the last append, or minus infinity if none was sent since probing began."""
     needs_snapshot: bool = False
     unacknowledged: deque[tuple[int, int]] = field(default_factory=deque)
     """(last index, bytes) of each append that is under way, oldest first."""
@@ -54,14 +54,14 @@ class Progress:
         self.next_index = last_index + 1
 
     def acknowledged(self, match_index: int, base_index: int) -> None:
-        """The follower's log agrees up to `match_index`; `base_index` is the last entry that is no longer held."""
+        """Records that the follower's log matches up to `match_index`. `base_index` is the last compacted entry."""
         while self.unacknowledged and self.unacknowledged[0][0] <= match_index:
             self.in_flight_bytes -= self.unacknowledged.popleft()[1]
         self.match_index = max(self.match_index, match_index)
         if self.match_index >= self.next_index - 1:
             self.next_index = self.match_index + 1
             self.is_probing = False
-            # An empty log agrees up to 0, which leads nowhere.
+            # A match before the base, such as that of an empty log at 0, cannot be continued with entries.
             self.needs_snapshot = self.match_index < base_index
 
     def probe_from(self, next_index: int) -> None:
@@ -80,34 +80,34 @@ class Replicator:
         self._send = send
         self._settings = settings
         self.voters: Voters = ()
-        """All others are observers."""
+        """The current voters. Every other peer is an observer."""
         self._progress: dict[str, Progress] = {}
         self.paused: set[str] = set()
-        """Those that get no entries, in this term and later ones."""
+        """The peers that get only heartbeats. The set outlasts the term."""
         self.term = 0
         """The term for which `lead` was called last."""
         self._newest: tuple[tuple[int, int, int], AppendEntries, int] | None = None
-        """(index, commit index, last index that may be sent), the append of that, and the bytes of its commands."""
+        """A cache of the last append: its key (first index, commit index, end index), the message, and its size."""
 
     def lead(self, term: int, peers: tuple[str, ...], next_index: int) -> None:
-        """Begin a term of leadership: nothing is known of anyone. `peers` are those that are connected and followed."""
+        """Starts a term as leader, with fresh progress for `peers`, the connected followers."""
         self.term = term
         self._newest = None
         self._progress = {peer: Progress(next_index) for peer in peers}
 
     def progress(self, peer: str) -> Progress:
-        """What is known of a follower. Of a new one nothing, so the first append has no entries (see `Standing`)."""
+        """Returns a follower's progress. A new one starts at the end of the log, which `Standing` relies on."""
         progress = self._progress.get(peer)
         if progress is None:
             progress = self._progress[peer] = Progress(self._journal.last_index + 1)
         return progress
 
     def connected(self, peer: str) -> None:
-        """A new connection: what was under way on the old one is lost, and the follower may have another disk."""
+        """Forgets a reconnected peer's progress: appends in flight are lost, and it may have another disk."""
         self._progress.pop(peer, None)
 
     def replicate(self, peer: str, commit_index: int, now: float) -> None:
-        """Send what the follower lacks, as far as it may and the window allows; at the least, that this node leads."""
+        """Sends the follower its missing entries as far as the window allows, or else a heartbeat if one is due."""
         progress = self.progress(peer)
         if progress.next_index <= self._journal.base_index:
             progress.needs_snapshot = True
@@ -118,7 +118,7 @@ class Replicator:
             self._send_heartbeat(peer, self._fitting_index(peer, progress), commit_index)
 
     def _send_entries(self, peer: str, progress: Progress, commit_index: int) -> bool:
-        """False if there is nothing to send, or something is under way that has to be answered first."""
+        """Sends a probe, or fills the window. Returns False if nothing is to be sent, or a reply must come first."""
         if progress.needs_snapshot:
             return False
         if progress.is_probing:
@@ -144,31 +144,31 @@ class Replicator:
         return progress.in_flight_bytes < (self._settings.window_bytes if peer in self.voters else 1)
 
     def _fitting_index(self, peer: str, progress: Progress) -> int:
-        """The last entry with which the follower's log should agree when a heartbeat arrives."""
+        """Returns the previous index for a heartbeat: the last entry that the follower should have when it arrives."""
         if progress.needs_snapshot:
             return 0
         return progress.next_index - 1 if self._has_room(peer, progress) else progress.match_index
 
     def _send_heartbeat(self, peer: str, previous_index: int, commit_index: int) -> None:
-        """An append without entries. Where the log no longer holds the previous entry, index 0 fits every log."""
+        """Sends an empty append. If the previous entry is compacted, it names index 0, which matches every log."""
         term = self._journal.term_at(previous_index)
         previous = (0, 0) if term is None else (previous_index, term)
         self._send(peer, AppendEntries(self.term, *previous, commit_index, ()))
 
     def _send_from(self, peer: str, index: int, commit_index: int) -> tuple[int, int] | None:
-        """Send one append with entries from `index` on; (last index, bytes) of it, None if it could not be sent."""
+        """Sends one append that starts at `index`. Returns its last index and its size, or None if sending failed."""
         append, size_bytes = self._append_from(index, commit_index, self._end_index(peer, commit_index))
         if not self._send(peer, append):
             return None
         return index - 1 + len(append.entries), size_bytes
 
     def _append_from(self, index: int, commit_index: int, end_index: int) -> tuple[AppendEntries, int]:
-        """An append and the bytes of its commands.
+        """Returns an append that starts at `index`, and the size of its commands.
 
-        All followers that are at the same place, as they nearly always are, get the very same object: it is put
-        together once, and encoded once by the transport.
+        Followers are nearly always at the same index, and then get the same object. So it is built once, and the
+        transport encodes it once.
         """
-        # A leader's own log only grows.
+        # The cached append stays valid, since a leader's log only grows.
         place = (index, commit_index, end_index)
         if self._newest is None or self._newest[0] != place:
             entries = self._journal.batch_from(index, end_index, self._settings.append_limit_bytes)
@@ -180,10 +180,9 @@ class Replicator:
         return self._newest[1:]
 
     def answered(self, peer: str, reply: AppendReply) -> bool:
-        """Take a follower's answer in; True if there is something to send to it now.
+        """Updates a follower's progress from its reply. Returns True if there is something to send to it now.
 
-        A refusal carries the index that did not fit in `match_index`. One that does not speak of the append
-        that is under way is late: its cause has been dealt with.
+        A rejection carries the rejected index in `match_index`. A stale rejection, of an earlier append, is ignored.
         """
         progress = self.progress(peer)
         progress.is_voter = reply.is_voter
@@ -203,6 +202,6 @@ class Replicator:
         return True
 
     def countable_match(self, peer: str) -> int:
-        """The follower's match as far as it may count towards a commit: no further than the leader's own disk."""
+        """Returns the match index that counts towards a commit: at most the leader's durable index, 0 if recovering."""
         progress = self.progress(peer)
         return min(progress.match_index, self._journal.durable_index) if progress.is_voter else 0

@@ -1,13 +1,13 @@
 # Compiled with mypyc.
-"""What waits in the intake becomes entries of the log: the leader's part, as a pure decision.
+"""Packs the intake's waiting commands into log entries, on the leader. A pure decision.
 
 The leader packs whatever waits whenever its disk is free and fewer than `max_in_flight` entries are under way. There is
 no timer: alone, an order is an entry of its own; under load, entries grow while the disk is busy.
 
-Every leader begins with the watermarks of the state that it has applied (nothing proposed by an earlier leader
-can be committed after that without being seen here), and proposes the dots of each origin in sequence, each dot
-once in its term, unless an entry was cut before it. Whatever two leaders propose twice, the state machine executes
-once.
+A new leader starts from the watermarks of its applied state: the last executed sequence number of each origin. By then
+it has seen every entry of earlier leaders that can still be committed. It proposes each origin's commands in sequence,
+and each command once per term. The exception is a *cut*: if the state machine stops an entry early, the commands that
+were not executed are proposed again. A command that is in the log twice is executed only once.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ MIN_COMMANDS_AFTER_CUT: Final = 256
 
 
 class SequencerLimits(NamedTuple):
-    """`max_entry_bytes` must stay below the append limit of the log; a single larger command goes alone."""
+    """Limits on the size of entries, and on the number in flight.
+
+    `max_entry_bytes` must stay below the log's append limit. A command that exceeds it gets an entry of its own.
+    """
 
     max_in_flight: int = 8
     max_entry_bytes: int = 256 * 1024
@@ -30,7 +33,7 @@ class SequencerLimits(NamedTuple):
 
 
 class Sequencer:
-    """One term's worth of packing."""
+    """Chooses the commands of each entry, and remembers which ones were proposed in this term."""
 
     def __init__(self, limits: SequencerLimits) -> None:
         self._limits = limits
@@ -44,7 +47,7 @@ class Sequencer:
         self._commands_after_cut = 0
 
     def begin(self, term: int, watermarks: Mapping[str, int], first_origin: str) -> bool:
-        """Lead `term`, having applied everything up to `watermarks`; `first_origin` comes first in the first entry.
+        """Starts proposing in `term`, after the executed `watermarks`. `first_origin` comes first in the first entry.
 
         Returns False, and changes nothing, if the term was begun before.
         """
@@ -58,25 +61,26 @@ class Sequencer:
         return True
 
     def was_cut(self, executed_count: int) -> None:
-        """An entry has left out commands. The next one goes alone, since it may well be cut too.
+        """Records that an entry was cut after `executed_count` commands, so that the rest must be proposed again.
 
-        It is also shorter. Otherwise the log would hold each command of a costly batch dozens of times.
+        The next entry is the only one in flight, since it may be cut too. It is also shorter. Otherwise the log would
+        hold each command of a costly batch dozens of times.
         """
         self._commands_after_cut = max(MIN_COMMANDS_AFTER_CUT, 2 * executed_count)
         self._restarts = 2
 
     def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
-        """Call this before `pack`. `watermarks` are those of the state."""
+        """After a cut, rewinds to the state's `watermarks` once no entry is in flight. Call it before `pack`."""
         if self._restarts > 0 and in_flight == 0:
             self._restarts -= 1
             self._proposed = dict(watermarks)
             self._packed_all_of = -1
 
     def pack(self, intake: Intake, in_flight: int) -> list[RawRun]:
-        """The runs of the next entry, empty if nothing waits or enough is under way.
+        """Returns the next entry's commands, as one run per origin. Empty if none wait, or too much is in flight.
 
-        Origins take turns at being first, so that a busy one cannot keep the others out of a full entry. O(1) where
-        nothing has come since nothing was left, as at most steps of a leader.
+        Origins take turns at being first, so that a busy one cannot keep the others out of a full entry. It is O(1) if
+        all was packed and nothing new has arrived, as at most steps of a leader.
         """
         most_in_flight = 1 if self._restarts > 0 else self._limits.max_in_flight
         if in_flight >= most_in_flight or intake.taken == self._packed_all_of:
@@ -93,7 +97,8 @@ class Sequencer:
             first_sequence = self._proposed.get(origin, 0) + 1
             commands = intake.run(origin, first_sequence, commands_left, bytes_left)
             size_bytes = sum(map(len, commands))
-            # A run holds at least one command, however large: that one waits until it is the first of its entry.
+            # `intake.run` returns at least one command, even if it is too large. Such a command waits until it comes
+            # first in an entry.
             if commands and (not runs or size_bytes <= bytes_left):
                 runs.append(RawRun(origin, first_sequence, commands))
                 self._proposed[origin] = first_sequence + len(commands) - 1

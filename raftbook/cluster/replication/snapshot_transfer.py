@@ -1,12 +1,12 @@
-"""A snapshot on its way from the leader to a follower whose entries are no longer held.
+"""Sends a snapshot to a follower that needs entries which the leader has compacted.
 
-The leader sends chunks of a snapshot file, a window of them ahead of what the follower has confirmed; the follower
-writes them to a file of its own and answers with the number of bytes that it holds, which is also where a transfer
-goes on after a lost connection. Nothing is taken for a snapshot before its length and digest are right.
+The leader sends the file in chunks, up to a window ahead of the follower's confirmations. The follower writes them to a
+file, and replies with the number of bytes that it has. A transfer resumes from there after a lost connection. The file
+counts as a snapshot only once its length and digest are verified.
 
-A follower drops chunks without an answer while it has no space, or installs another snapshot. So a transfer that
-stands still is *probed* with its next byte alone, which does not flood a slow link. Messages arrive in order. So if
-the follower's bytes end with that one, it has dropped the chunks before it, and they are sent again.
+A follower silently drops chunks while it has no space, or installs another snapshot. So the leader *probes* a stalled
+transfer with only the next unconfirmed byte, which does not flood a slow link. Messages arrive in order. So if the
+reply confirms exactly that byte, the chunks sent before the probe were dropped, and the leader resends them.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ PROBE_AFTER_S: Final = 0.5
 class _Outgoing:
     info: SnapshotInfo
     moved_at: float
-    """When it began, or was last confirmed or probed."""
+    """The time of the transfer's start, last confirmation or last probe."""
     sent_bytes: int = 0
     confirmed_bytes: int = 0
     probed_bytes: int | None = None
-    """Where the last probe ended."""
+    """The file offset just after the last probe's byte."""
 
 
 class SnapshotSender:
@@ -70,13 +70,13 @@ class SnapshotSender:
             self._begin(peer, now)
 
     def acknowledged(self, peer: str, match_index: int) -> None:
-        """The log of `peer` is on its disk up to `match_index`: a transfer is over when that covers the snapshot."""
+        """Ends the transfer to `peer` if its acknowledged `match_index` covers the snapshot."""
         transfer = self._outgoing.get(peer)
         if transfer is not None and transfer.info.index <= match_index:
             del self._outgoing[peer]
 
     def index_sent_to(self, peer: str) -> int:
-        """Of the snapshot that is on its way to `peer`; 0 where none is."""
+        """Returns the index of the snapshot that is being sent to `peer`, or 0 if there is none."""
         transfer = self._outgoing.get(peer)
         return 0 if transfer is None else transfer.info.index
 
@@ -113,7 +113,7 @@ class SnapshotSender:
             transfer.sent_bytes += sent_bytes
 
     def _send_chunk(self, peer: str, term: int, offset: int, most_bytes: int) -> int:
-        """Returns how many bytes were sent."""
+        """Sends up to `most_bytes` from `offset`. Returns the number of bytes sent, or 0 if sending failed."""
         info = self._outgoing[peer].info
         data = self._store.read_chunk(info, offset, most_bytes)
         chunk = SnapshotChunk(term, info.index, info.term, info.size_bytes, info.digest, offset, data)
@@ -121,7 +121,7 @@ class SnapshotSender:
 
 
 class SnapshotCollector:
-    """The follower's side: chunks in, onto the disk, and a whole snapshot out, which is not verified yet.
+    """The follower's side: writes chunks to disk until the snapshot is complete. It does not verify the digest.
 
     Every method is quick, and raises StorageError where the disk refuses.
     """
@@ -132,10 +132,10 @@ class SnapshotCollector:
         self._received_bytes = 0
 
     def add(self, chunk: SnapshotChunk) -> tuple[int, SnapshotInfo | None]:
-        """Take a chunk in; returns the bytes held so far, and the snapshot when it is whole.
+        """Stores a chunk. Returns the number of bytes received so far, and the snapshot's info once it is complete.
 
-        A repeat is passed over as far as it is known, a chunk after a gap altogether. One of another snapshot begins a
-        new transfer, and what came before is dropped. Raises SnapshotError if no snapshot can have such a chunk.
+        It ignores bytes that it already has, and a chunk after a gap. A chunk of another snapshot discards the current
+        transfer, and starts a new one. Raises SnapshotError for an invalid chunk.
         """
         expected = SnapshotInfo(chunk.index, chunk.snapshot_term, chunk.size_bytes, chunk.digest)
         if self._expected != expected:
@@ -165,18 +165,18 @@ class SnapshotCollector:
         self._expected, self._received_bytes = info, 0
 
     def abort(self) -> None:
-        """Drop what has come of a snapshot that is not whole."""
+        """Discards a partly received snapshot."""
         if self._expected is not None:
             self._expected = None
             self._store.drop_incoming()
 
 
 class Installation:
-    """A snapshot that has come from the leader, on its way to become this member's state.
+    """The job of verifying and decoding a snapshot from the leader, before it replaces this member's state.
 
-    To verify and decode a large one takes seconds, in which a member that did nothing else would answer nobody and be
-    missed in a vote. So whoever drives the member calls `prepare` elsewhere, and hands the installation back with
-    `FollowerSide.install` or `installation_failed`. Until then the member goes on with the state that it has.
+    For a large snapshot this takes seconds, in which the member must still answer and vote. So its driver calls
+    `prepare` off the event loop, and then `FollowerSide.install` or `installation_failed`. Until then the member keeps
+    its old state.
     """
 
     def __init__(self, info: SnapshotInfo, store: SnapshotStore, replica: StateReplica) -> None:
@@ -189,12 +189,12 @@ class Installation:
         self._is_as_announced = False
 
     def prepare(self) -> None:
-        """Verify the snapshot, decode it, and make it durable under its name. O(bytes). From any thread, once.
+        """Verifies the snapshot, decodes it, and stores it durably. O(bytes). Call it once, from any thread.
 
         Raises:
-            SnapshotError: it is not what was announced, and has been dropped; or it is, and no state can be made of it.
+            SnapshotError: it differs from its announcement, and was dropped; or it matches, but cannot be decoded.
             LogConflictError: it lacks commands that this member has executed.
-            StorageError: the disk refuses.
+            StorageError: a disk operation failed.
         """
         body = self._store.load_incoming(self.info)
         self._is_as_announced = True
@@ -204,13 +204,16 @@ class Installation:
         self._state = state
 
     def may_be_repeated(self, failure: Exception) -> bool:
-        """Whether another transfer can put right what `prepare` has raised."""
+        """Whether a new transfer could fix this failure of `prepare`: a full disk, or damage in transit."""
         return isinstance(failure, StorageFullError) or (
             isinstance(failure, SnapshotError) and not self._is_as_announced
         )
 
     def _check_continues(self, state: ReplicatedState) -> None:
-        """The logs cannot be compared. But a later state includes every command that this member has executed."""
+        """Raises LogConflictError if the snapshot lacks a command that this member has executed.
+
+        This takes the place of comparing the logs, which a snapshot does not allow.
+        """
         for origin, sequence in self._watermarks.items():
             if state.watermarks.get(origin, 0) < sequence:
                 raise log_conflict(

@@ -23,10 +23,10 @@ class SyncWatch:
             self._synced_at = self._clock()
 
     def excuse(self) -> None:
-        """The member was busy, so it could not write."""
+        """Restarts the timeout after the member was too busy to write."""
         self._synced_at = self._clock()
 
     @property
     def stalls(self) -> bool:
-        """Something waits for the disk, and nothing got there for longer than `timeout_s`."""
+        """Whether writes are pending, and none has reached the disk for longer than `timeout_s`."""
         return self._clock() - self._synced_at > self._timeout_s

@@ -1,10 +1,11 @@
 """PySyncObj without the parts that raftbook replaces. This is the only file that imports it.
 
-What is PySyncObj's: roles, terms, votes, elections, the follower's append and truncation, the commit rule (a
-majority's match, and only entries of the current term). What is not
-(PYSYNCOBJ.md has the reasons): its transport, journal, sending of entries, handling of acknowledgements,
-snapshots, compaction, command forwarding, callbacks, pickling and threads. Those parts are cut off here, by
-overriding the private methods that lead to them; raft_core.py offers what is left under plain names.
+PySyncObj provides roles, terms, votes, elections, the follower's append and truncation, and the commit rule (a
+majority's match, and only entries of the current term).
+
+raftbook does not use its transport, journal, sending of entries, handling of acknowledgements, snapshots, compaction,
+command forwarding, callbacks, pickling and threads. PYSYNCOBJ.md has the reasons. This file disables those parts by
+overriding the private methods that lead to them. raft_core.py wraps the rest in plain names.
 
 The private names hold for one version only: `check_version` refuses any other.
 """
@@ -35,7 +36,7 @@ version = cache(metadata.version)  # It reads files, and a simulation starts tho
 
 
 class CoreCallbacks(Protocol):
-    """What the core needs done by others."""
+    """The callbacks through which the core sends votes, replicates entries and applies them."""
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None: ...
     def send_vote_reply(self, peer: str, term: int) -> None: ...
@@ -44,7 +45,7 @@ class CoreCallbacks(Protocol):
 
 
 def check_version() -> None:
-    """Raises ConfigError on a PySyncObj whose private names nobody has looked at."""
+    """Raises ConfigError unless PySyncObj has the one version whose private names this code relies on."""
     installed = version("pysyncobj")
     if installed != SUPPORTED_VERSION:
         raise ConfigError(
@@ -61,9 +62,10 @@ def use_clock(clock: Callable[[], float]) -> Callable[[], float]:
 
 
 class PeerNode(int, Node):  # type: ignore[misc]
-    """A member that is its number: the core keeps peers in sets, whose order must not depend on the hash seed.
+    """A PySyncObj node that hashes and compares as an integer.
 
-    The core hashes and compares peers many times for each entry, and `int` does that without a call of Python.
+    The core keeps peers in sets, whose order must not depend on the hash seed. It also hashes and compares them many
+    times for each entry, which `int` does without a Python call.
     """
 
     node_id: str
@@ -103,7 +105,7 @@ class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]
         pass
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
-        """Raft's commit index need not survive: a leader tells it anew, and a stored one can exceed the log."""
+        """Does nothing. A leader sends the commit index again, and the core's stored value could exceed the log."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802 (PySyncObj's name)
         return self._journal.base_index
@@ -136,8 +138,8 @@ def _create_poller(poller_type: str) -> _NullPoller:
     return _NullPoller()
 
 
-# PySyncObj reads CLOCK_MONOTONIC_RAW, which NTP does not correct: it runs away from the clock that the rest of the node
-# reads, by seconds a day, and the core would compare times of the one with times of the other.
+# PySyncObj reads CLOCK_MONOTONIC_RAW, which NTP does not correct. It drifts from the node's clock by seconds a day, and
+# the core would compare times from both clocks.
 pysyncobj.syncobj.monotonicTime = time.monotonic
 pysyncobj.syncobj.createJournal = _create_journal
 pysyncobj.syncobj.createPoller = _create_poller
@@ -145,7 +147,7 @@ pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED = False
 
 
 class _VoteTransport(Transport):  # type: ignore[misc]
-    """Carries votes out of the core. All else that the core would send is raftbook's own affair."""
+    """Passes the core's vote requests and votes to the callbacks. raftbook sends all other messages itself."""
 
     def __init__(self, syncobj: _Core, self_node: Node, other_nodes: object) -> None:
         super().__init__(syncobj, self_node, other_nodes)
@@ -181,13 +183,13 @@ class _Core(SyncObj):  # type: ignore[misc]
         self.callbacks.replicate()
 
     def _SyncObj__sendNextNodeIdx(self, *args: object, **kwargs: object) -> None:  # noqa: N802 (PySyncObj's name)
-        """Acknowledgements are the guard's: the core's claim more than was verified, and before it is on disk."""
+        """Does nothing: `FollowerSide` acknowledges. The core would confirm unverified entries, before the sync."""
 
     def _checkCommandsToApply(self) -> None:  # noqa: N802 (PySyncObj's name)
-        """Commands do not queue: see `RaftCore.propose`."""
+        """Does nothing: `RaftCore.add` appends commands directly, without the core's queue."""
 
     def _SyncObj__tryLogCompaction(self) -> None:  # noqa: N802 (PySyncObj's name)
-        """Snapshots are raftbook's own."""
+        """Does nothing: raftbook takes snapshots and compacts the log itself."""
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: ARG002, N802, N803 (PySyncObj's)
         raise AssertionError("the core does not install snapshots")

@@ -29,7 +29,7 @@ from raftbook.cluster.replication.sync_watch import SyncWatch
 
 
 class VoterSide:
-    """It owns the election timer, the ballots and the member's standing."""
+    """Runs the election timer, asks for votes and grants them, and tracks whether this member may vote."""
 
     def __init__(
         self,
@@ -63,23 +63,23 @@ class VoterSide:
         self._ballot = Ballot()
         self._patient_until = self._leader_heard_at = float("-inf")
         self._transfer_term = 0
-        """The last term for which this member stood at its leader's wish."""
+        """The last term in which this member campaigned because of a leadership transfer."""
         self.is_old_copy = False
-        """A peer has shown that this process began with less than the node once had."""
+        """Whether a peer has shown that this process started with a shorter log than the node once had."""
         self.election_at = 0.0
         """When this member asks for pre-votes, unless it hears from a leader before."""
         self._plan_first_election()
 
-    # Its standing.
+    # The right to vote.
 
     @property
     def is_trusted(self) -> bool:
-        """Its disk holds all that it ever promised, so it may vote if it is asked."""
+        """Whether the disk has all of this member's votes and acknowledged entries. False while it is recovering."""
         return self._standing.is_voter
 
     @property
     def is_voter(self) -> bool:
-        """Its vote and its acknowledgements count."""
+        """Whether this member is trusted and in the list of voters, so that its votes and acknowledgements count."""
         return self._standing.is_voter and self._node_id in self._electorate.voters
 
     def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
@@ -89,7 +89,7 @@ class VoterSide:
         self._standing.leader_heard(leader, term, last_index)
 
     def review_standing(self) -> None:
-        """A member that is not trusted yet becomes so when it has caught up, or founds the cluster."""
+        """Makes a recovering member trusted if it has caught up, or if it founds a new cluster."""
         commit_index = self._core.durable_commit_index
         commit_term = self._journal.term_at(commit_index)
         caught_up_with = self._standing.caught_up_with(commit_index, commit_term, self._core.term)
@@ -101,7 +101,7 @@ class VoterSide:
             self._plan_first_election()
 
     def distrust_old_copy(self) -> None:
-        """The member runs from an old copy of its folder, so it has forgotten votes and acknowledgements."""
+        """Makes the member recover, since an old copy of its folder lacks later votes and acknowledgements."""
         self.is_old_copy = True
         self._standing.is_voter = False
         self._wal.record_voter(voter=False)
@@ -117,7 +117,7 @@ class VoterSide:
             self._ask_for_pre_votes()
 
     def _plan_first_election(self) -> None:
-        """The only voter stands for election at once, since no other node can lead."""
+        """Sets the election timer. A lone voter campaigns at once, since no other node can lead."""
         if self._electorate.voters == (self._node_id,):
             self.election_at = self._clock()
         else:
@@ -138,9 +138,10 @@ class VoterSide:
         self.postpone_election()
 
     def leader_lost(self) -> None:
-        """A connection that breaks is a better witness of a dead leader than a missing heartbeat.
+        """Brings the election forward after the connection to the leader broke.
 
-        If it was only the connection, the others still hear the leader, and will not grant the pre-vote.
+        That is a better sign of a dead leader than a missing heartbeat. If only the connection failed, the others still
+        hear the leader, and will not grant the pre-vote.
         """
         self._leader_heard_at = float("-inf")
         self._standing.leader_lost()
@@ -148,12 +149,12 @@ class VoterSide:
         self.election_at = min(self.election_at, soon)
 
     def stood_still(self, duration_s: float) -> None:
-        """The driver could read no message for so long. That is no sign that the leader was silent."""
+        """Delays the election by the time for which this process was stalled, and could not hear the leader."""
         self.election_at += duration_s
         self._leader_heard_at += duration_s
 
     def extend_election_timeout(self, duration_s: float) -> None:
-        """For so long, the silence of peers is no failure, even after a message."""
+        """Tolerates silent peers for `duration_s`, even if a message resets the election timer meanwhile."""
         self._patient_until = self._clock() + duration_s
         self.stood_still(duration_s)
 
@@ -173,7 +174,7 @@ class VoterSide:
         self._campaign_if_wanted()
 
     def _campaign_if_wanted(self) -> None:
-        # The term may have moved on while the answers came, by a vote, or by an election won with late votes.
+        # While the pre-votes arrived, this member may have voted in a later term, or won an election by late votes.
         if self._pre_ballot.is_won and self._pre_ballot.term == self._core.term + 1 and self._core.role != LEADER:
             self._campaign()
 
@@ -196,7 +197,7 @@ class VoterSide:
             self._core.vote_received(peer, reply.term)
 
     def on_timeout_now(self, peer: str, wish: TimeoutNow) -> None:
-        """Stand for election at once, without pre-votes, which nobody who hears the leader would give."""
+        """Campaigns at once for a leadership transfer. It skips the pre-vote, which fails while the leader is heard."""
         if wish.term < self._core.term:
             self._transport.send(peer, TermNotice(self._core.term))
             return
@@ -227,7 +228,7 @@ class VoterSide:
             term = request.term if granted else self._core.term
             self._transport.send(peer, VoteReply(term, granted=granted, pre_vote=True))
         elif request.term < self._core.term:
-            # Tells the term, so that a candidate with the better log is not held back by its older term for ever.
+            # Reply with the current term. Otherwise an old term could hold back a candidate with a better log for ever.
             self._transport.send(peer, VoteReply(self._core.term, granted=False, pre_vote=False))
         else:
             self._core.vote_requested(peer, request.term, request.last_index, request.last_term)
@@ -237,7 +238,7 @@ class VoterSide:
         self._outbox.send(peer, VoteReply(term, granted=True, pre_vote=False))
 
     def _hears_a_leader(self) -> bool:
-        """Whether this member has a leader, or is one that a majority answers: no reason to elect another."""
+        """Whether this member has heard from a leader lately, or is a leader that a majority has answered lately."""
         since = self._clock() - self._settings.election_timeout_min_s
         if self._core.role == LEADER:
             answered = [peer for peer in self._electorate.connected_voters if self._core.answered_at(peer) >= since]
