@@ -1,1 +1,1 @@
-"""What nodes say to each other, and their connections."""
+"""The messages between nodes, and the connections that carry them."""

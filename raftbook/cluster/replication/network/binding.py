@@ -31,12 +31,12 @@ def new_cluster_id(random_source: Random) -> str:
 
 
 def encode_cluster_id(cluster_id: str) -> bytes:
-    """The command of the log that holds this id."""
+    """Returns the log entry that holds this id."""
     return ID_COMMAND + cluster_id.encode()
 
 
 def decode_cluster_id(command: bytes) -> str | None:
-    """The id that a command of the log holds; None if it is another command. ProtocolError if it is not valid."""
+    """Returns the cluster id in a log entry, or None for another kind of entry. Raises ProtocolError if invalid."""
     if command[:1] != ID_COMMAND:
         return None
     cluster_id = command[1:].decode("ascii", "replace")
@@ -50,7 +50,7 @@ def encode_binding(binding: Binding) -> bytes:
 
 
 def decode_binding(record: bytes) -> Binding | None:
-    """What the write-ahead log has of a binding; it is empty if there is none."""
+    """Decodes a binding that the write-ahead log has stored. Empty bytes mean that there is none."""
     return msgspec.json.decode(record, type=Binding) if record else None
 
 
@@ -61,7 +61,7 @@ def successor_of(binding: Binding | None, cluster_id: str, since_index: int) -> 
 
 
 def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice | None) -> str | None:
-    """Why two nodes belong to different clusters, and what to do; None if they may belong to one.
+    """Returns an error message if the two nodes belong to different clusters, or else None.
 
     `theirs` is None for a release without ids. Both nodes come to the same answer.
     """
@@ -93,21 +93,28 @@ def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice 
 
 
 def _may_join(empty: ClusterNotice, other: ClusterNotice) -> bool:
-    """A node with an empty log may go on with the cluster that continues the one of its configuration."""
+    """Whether `empty` has no log, and is configured for a cluster from which `other`'s was recovered or restored."""
     if empty.binding is None or not empty.is_wish or other.binding is None:
         return False
     return empty.binding.cluster_id in other.binding.earlier_ids
 
 
 def _is_left_behind(notice: ClusterNotice, binding: Binding) -> bool:
-    """Every member of a recovered cluster was bound to it with an empty log."""
+    """Whether the node of `notice` still has the log from before the cluster of `binding` was recovered.
+
+    This includes an unbound node with committed entries, since a recovered cluster binds new members while their logs
+    are empty.
+    """
     if notice.binding is None:
         return binding.is_recovered and notice.commit_index > 0
     return notice.binding.cluster_id in binding.earlier_ids
 
 
 def _is_foreign(notice: ClusterNotice, binding: Binding) -> bool:
-    """A member that is not bound yet has not committed the entry with the id."""
+    """Whether the node of `notice` belongs to another cluster than `binding`.
+
+    An unbound node does if it has committed the index of the id's entry: in this cluster, that would have bound it.
+    """
     if notice.binding is None:
         return notice.commit_index >= binding.since_index
     return notice.binding.cluster_id != binding.cluster_id

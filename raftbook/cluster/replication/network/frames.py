@@ -36,7 +36,7 @@ def _checksum_of_epoch(epoch: int) -> int:
 
 
 def frame_header(epoch: int, payload: bytes) -> bytes:
-    """What goes before `payload`. O(size), for the checksum; does not copy."""
+    """Returns the header to send before `payload`. O(size) for the checksum, but the payload is not copied."""
     return _HEADER.pack(len(payload), google_crc32c.extend(_checksum_of_epoch(epoch), payload), epoch)
 
 
@@ -45,10 +45,10 @@ def encode_frame(epoch: int, payload: bytes) -> bytes:
 
 
 class FrameDecoder:
-    """Cuts a byte stream, however it was chunked, into payloads.
+    """Splits a byte stream into the payloads of its frames, however the bytes arrive.
 
-    Usage: `receive` what came, then `next_payload` until it is None. It never holds more than one frame that
-    exceeds no limit and one chunk, and a frame that is too large is refused as soon as its header is there.
+    Call `receive` with each chunk, and then `next_payload` until it returns None. The buffer holds at most one frame of
+    the allowed size plus one chunk, since an oversized frame is refused as soon as its header arrives.
     """
 
     def __init__(self, *, epoch: int, max_payload_size_bytes: int) -> None:
@@ -57,7 +57,7 @@ class FrameDecoder:
         self.expect(epoch=epoch, max_payload_size_bytes=max_payload_size_bytes)
 
     def expect(self, *, epoch: int, max_payload_size_bytes: int) -> None:
-        """Hold all frames that `next_payload` has not yet given to this epoch and this limit."""
+        """Sets the epoch and the size limit for all frames that `next_payload` has not returned yet."""
         self._epoch = epoch
         self._max_payload_size_bytes = max_payload_size_bytes
 

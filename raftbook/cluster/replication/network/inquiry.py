@@ -1,6 +1,7 @@
-"""Asks a node's peer address who runs there, without becoming its peer.
+"""Finds out which node runs at a peer address, without becoming its peer.
 
-It is the first half of the handshake (transport.py), so it needs no API key, and disturbs no connection.
+It performs only the first half of the handshake (peer_connection.py). So it needs no API key, and disturbs no
+connection.
 """
 
 from __future__ import annotations
@@ -30,18 +31,18 @@ from raftbook.errors import ProtocolError
 
 _LIMITS: Final = TransportLimits()
 _ANSWER_S: Final = 10.0
-"""An address that accepts the connection has a process. A node that stalls must not be taken for one that is gone."""
+"""The timeout for an answer once connected. It is long, so that a stalled node is not mistaken for a stopped one."""
 
 
 class Greeting(NamedTuple):
-    """What a node has answered. `hello` is None if it has refused to say more, or has stalled."""
+    """A node's answer to the handshake. `hello` is None if the node refused it, or did not answer in time."""
 
     hello: Hello | None
     notice: ClusterNotice = ClusterNotice()
 
 
 def inquire(asker: Identity, peer: str, address: Address, tls: ssl.SSLContext | None) -> Greeting | None:
-    """None if no node answers there. Blocks for up to `_ANSWER_S` at each step."""
+    """Returns the greeting of the node at `address`, or None if there is no node. Blocks up to `_ANSWER_S` per step."""
     try:
         for version in range(PROTOCOL_VERSION, OLDEST_PROTOCOL_VERSION - 1, -1):
             with socket.create_connection(address, _LIMITS.handshake_timeout_s) as plain:

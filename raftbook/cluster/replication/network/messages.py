@@ -1,12 +1,12 @@
-"""What nodes say to each other, and its one encoding.
+"""The messages of the peer protocol, and their encoding.
 
 A message is a canonical CBOR array: its tag, then the fields in the order of the class. `decode` takes exactly
 what `encode` gives and refuses everything else with a ProtocolError: another arity or type, a number out of
 range, CBOR tags, indefinite lengths, deep nesting, numbers written longer than need be, and bytes after the
 end. A peer is not trusted to be well-behaved, and its bytes never choose what code runs here.
 
-Raft messages carry their sender's `term` first (Ongaro and Ousterhout, "In Search of an Understandable
-Consensus Algorithm", figure 2; the pre-vote is section 9.6 of Ongaro's dissertation, the hand-over section 3.10).
+Raft messages carry their sender's `term` first (Ongaro and Ousterhout, "In Search of an Understandable Consensus
+Algorithm", figure 2). Pre-vote and leadership transfer are sections 9.6 and 3.10 of Ongaro's dissertation.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ CLUSTER_ID_VERSION: Final = 8
 SETTINGS_VERSION: Final = 9
 SIGNING_VERSION: Final = 10
 SETTINGS_LEVEL: Final = 5
-"""Every release that knows this feature level tells its settings."""
+"""From this feature level on, a peer must send its settings. Every release that knows the level does so."""
 
 CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
 MOST_EARLIER_IDS: Final = 16
@@ -95,7 +95,10 @@ class Refusal(_Array, frozen=True, tag=2):
 
 
 class AppendEntries(_Array, frozen=True, tag=3):
-    """`entries` are (term, command); the first has index `previous_index` + 1. Without entries, a heartbeat."""
+    """Raft's AppendEntries request. Without entries, it is a heartbeat.
+
+    Each entry is (term, command), and the first has the index `previous_index` + 1.
+    """
 
     term: Natural
     previous_index: Natural
@@ -105,10 +108,11 @@ class AppendEntries(_Array, frozen=True, tag=3):
 
 
 class AppendReply(_Array, frozen=True, tag=4):
-    """With `success`, the sender's log agrees with the leader's up to `match_index` and is durable that far.
+    """A follower's answer to AppendEntries.
 
-    Without, the append after `match_index` did not fit, and the leader should go on from `next_index`. What a sender
-    that is no voter acknowledges does not count towards a commit (see elections.py).
+    With `success`, its log matches the leader's and is durable up to `match_index`. Otherwise it rejected the append
+    that follows `match_index`, and the leader should resend from `next_index`. Without `is_voter`, the acknowledgement
+    does not count towards a commit (see elections.py).
     """
 
     term: Natural
@@ -119,7 +123,7 @@ class AppendReply(_Array, frozen=True, tag=4):
 
 
 class VoteRequest(_Array, frozen=True, tag=5):
-    """With `handed_over`, the sender stands at its leader's wish: who hears that leader may vote all the same."""
+    """Asks for a vote or a pre-vote. `handed_over` marks a leadership transfer, which overrides leader stickiness."""
 
     term: Natural
     last_index: Natural
@@ -135,7 +139,7 @@ class VoteReply(_Array, frozen=True, tag=6):
 
 
 class SnapshotChunk(_Array, frozen=True, tag=7):
-    """Bytes `offset` and on of the snapshot at `index`, whose whole has `size_bytes` and `digest`."""
+    """A part of the snapshot at `index`, starting at `offset`. `size_bytes` and `digest` describe the whole body."""
 
     term: Natural
     index: Natural
@@ -155,7 +159,7 @@ class SnapshotReply(_Array, frozen=True, tag=8):
 
 
 class RawRunMessage(_Array, frozen=True):
-    """Submissions of one origin with consecutive sequences from `first_sequence`, as encoded where they entered."""
+    """Encoded commands of one origin, with consecutive sequence numbers from `first_sequence`."""
 
     origin: Origin
     first_sequence: Positive
@@ -167,7 +171,7 @@ class IntakeDelta(_Array, frozen=True, tag=9):
 
 
 class NodeReport(_Array, frozen=True, tag=10):
-    """How the sender stands. `digest` is the hex digest chain at `digest_index`, or empty where it has none.
+    """The sender's status. `digest` is its digest chain at `digest_index` in hex, or empty if it has none.
 
     With `storage_full`, it has no room for entries.
     """
@@ -185,13 +189,13 @@ class NodeReport(_Array, frozen=True, tag=10):
 
 
 class TermNotice(_Array, frozen=True, tag=11):
-    """The sender is in `term`: for a peer whose message was of an older one."""
+    """Tells the current term to a peer that sent a message of an older term."""
 
     term: Natural
 
 
 class TimeoutNow(_Array, frozen=True, tag=12):
-    """The leader of `term` wishes the receiver, which holds its whole log, to stand for election at once."""
+    """Tells a follower that has the whole log to campaign at once, for a leadership transfer."""
 
     term: Natural
 
@@ -247,7 +251,7 @@ class HistoryPage(_Array, frozen=True, tag=17):
 class Binding(_Array, frozen=True):
     """The cluster to which a node belongs. The cluster has had this id since log index `since_index`, or before.
 
-    If it `is_recovered`, it continues the log of another cluster up to there. `earlier_ids` are the ids of those.
+    If `is_recovered`, the log before that index comes from earlier clusters, whose ids are `earlier_ids`.
     """
 
     cluster_id: ClusterId
@@ -269,7 +273,7 @@ class ClusterNotice(_Array, frozen=True, tag=18):
 
 
 class LogReminder(_Array, frozen=True, tag=19):
-    """The receiver has said on an earlier connection that it has the committed entries up to `commit_index`."""
+    """Reminds the receiver of the commit index that it once reported, so that it can detect an old copy of its log."""
 
     commit_index: Natural
 
@@ -281,7 +285,7 @@ class Settings(_Array, frozen=True, tag=20):
 
 
 class SigningQuestion(_Array, frozen=True):
-    """A client's GET of a signed note, or of the receiver's condition.
+    """A client's GET request that is forwarded to a peer: for a signed note, or for that peer's condition.
 
     The sender has checked the client's key. Without keys, `key_id` is empty.
     """
@@ -293,7 +297,7 @@ class SigningQuestion(_Array, frozen=True):
 
 
 class SigningAnswer(_Array, frozen=True):
-    """The answer in HTTP: a note with the sender's signature, or a problem."""
+    """The HTTP response to a SigningQuestion: a note with the sender's signature, or a problem."""
 
     status: Annotated[int, Meta(ge=200, le=599)]
     headers: Annotated[tuple[tuple[HeaderText, HeaderText], ...], Meta(max_length=8)]
@@ -308,7 +312,7 @@ class SigningRequest(_Array, frozen=True, tag=21):
 
 
 class SigningReply(_Array, frozen=True, tag=22):
-    """Without an `answer`, the sender takes no such request at the moment."""
+    """The reply to a SigningRequest. `answer` is None if the sender takes no such requests at the moment."""
 
     request_id: Positive
     answer: SigningAnswer | None
@@ -366,17 +370,17 @@ class PeerTransport(Protocol):
         """The peers that can be sent to, sorted."""
 
     def send(self, peer: str, message: Message) -> bool:
-        """Whether `message` was taken; False if `peer` is not connected or reads too slowly. Never blocks."""
+        """Queues `message`. Returns False if `peer` is not connected, or reads too slowly. Never blocks."""
 
     def send_many(self, peers: tuple[str, ...], message: Message) -> tuple[str, ...]:
         """`send` to each of `peers`, encoding once. Returns those for which it was taken."""
 
     def flush(self) -> None:
-        """Let what was sent leave now; else it does at the end of the turn of the loop."""
+        """Writes the queued messages now, instead of at the end of this turn of the event loop."""
 
 
 class PeerNetwork(PeerTransport, Protocol):
-    """What a node needs of its transport, beyond what Raft needs. TcpPeerTransport describes each part."""
+    """A PeerTransport with the controls that a node needs beyond Raft. TcpPeerTransport documents them."""
 
     @property
     def kept_out(self) -> Mapping[str, str]: ...
@@ -396,7 +400,7 @@ def encode(message: Message | Handshake) -> bytes:
 
 
 def decode(payload: bytes) -> Message:
-    """The message of which `payload` is the encoding. O(size). Raises ProtocolError for anything else."""
+    """Decodes a message. O(size). Raises ProtocolError unless `payload` is exactly a valid encoding."""
     message: Message = _decode(payload, _MESSAGES)
     return message
 
@@ -418,12 +422,12 @@ _HANDSHAKES: Final = _by_tag(Handshake)
 def _decode(payload: bytes, kinds: dict[int, Any]) -> Any:
     try:
         plain = decode_item(payload)
-        # Not msgspec's conversion to the union: it puts that together anew each time, which takes 12 of 15 µs.
+        # Look the tag up here. Given the union, msgspec would analyse it on every call, which takes 12 of 15 µs.
         kind = kinds.get(plain[0]) if isinstance(plain, list) and plain and type(plain[0]) is int else None
         if kind is None:
             raise ProtocolError(
                 f"received {len(payload)} bytes that are not a message: they do not begin with a known tag"
             )
         return msgspec.convert(plain, kind, builtin_types=(bytes,))
-    except ValueError as error:  # msgspec.ValidationError is one.
+    except ValueError as error:  # This includes msgspec.ValidationError.
         raise ProtocolError(f"received {len(payload)} bytes that are not a valid message: {error}") from error

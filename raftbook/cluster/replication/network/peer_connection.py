@@ -55,24 +55,24 @@ class TransportLimits:
     """Bounds of the peer network. Beyond each of them a connection is closed, and the log says why."""
 
     handshake_timeout_s: float = 2.0
-    """For each step after the lookup of a name: TCP, TLS, and the handshake of the nodes."""
+    """The timeout of each step after name resolution: TCP, TLS, and the handshake of the nodes."""
     idle_timeout_s: float = 2.0
-    """Without a byte from the peer. An end with nothing to say sends a keep-alive four times in this time."""
+    """The longest silence of a peer. An idle end sends a keep-alive up to four times in this period."""
     redial_min_delay_s: float = 0.05
     redial_max_delay_s: float = 0.5
     wait_to_be_dialled_s: float = 1.0
-    """Where the log names the nodes: after this time without a connection, the larger id dials as well."""
+    """The node with the larger id dials too after this time without a connection, if the log names the nodes."""
     drain_timeout_s: float = 1.0
-    """For what is still to be written, when the transport stops or a Hello is refused."""
+    """The time allowed for writing buffered bytes when the transport stops, or a Hello is refused."""
     max_handshake_size_bytes: int = 4096
     max_message_size_bytes: int = 8 * _MEBIBYTE
     max_outgoing_size_bytes: int = 64 * _MEBIBYTE
-    """Written to a peer and not yet taken by the operating system."""
+    """The most bytes that may be buffered for one peer, outside the operating system."""
     max_strangers: int = 64
-    """Accepted connections whose handshake is under way; one more makes the oldest of them go."""
+    """The most accepted connections that may be in their handshake. A further one closes the oldest."""
     max_strangers_per_source: int = 16
     max_unknown_nodes: int = 16
-    """Nodes of the cluster that are connected, but that this one's log does not name (yet, or any more)."""
+    """The most connected nodes of this cluster that this node's log does not name (yet, or any more)."""
 
 
 class State(Enum):
@@ -86,7 +86,7 @@ class State(Enum):
 
 
 class ConnectionOwner(Protocol):
-    """Decides about peers, and hears what happens to its connections."""
+    """The transport as a connection sees it: it accepts or refuses peers, and gets the connection's events."""
 
     is_flush_expected: bool
     unflushed: list[PeerConnection]
@@ -110,8 +110,8 @@ class ConnectionOwner(Protocol):
 class PeerConnection:
     """One connection to a peer: handshake, frames, bounds and timeouts. It decides nothing about peers.
 
-    Within `send` it tells its owner nothing but `connection_changed`. It has the methods of asyncio.Protocol, but
-    cannot inherit from it, because it is compiled.
+    The only callback that can run within `send` is `connection_changed`. The class has the methods of asyncio.Protocol,
+    but cannot inherit from it, because it is compiled.
     """
 
     def __init__(
@@ -134,7 +134,7 @@ class PeerConnection:
         self.hello: Hello | None = None
         self.notice: ClusterNotice | None = None
         self.settings: dict[str, str] = {}
-        """Those of the other end. An older release tells none."""
+        """The peer's shared settings. An older release sends none."""
         self.state = State.CONNECTING
         self.close_reason = ""
         self.ended: Final = asyncio.Event()
@@ -156,19 +156,22 @@ class PeerConnection:
 
     @property
     def peer(self) -> str:
-        """The node at the other end, of a connection that is or was established."""
+        """The peer's node id. It is known once its Hello has arrived."""
         assert self.hello is not None
         return self.hello.node_id
 
     def certified_names(self) -> frozenset[str]:
-        """The alternative DNS names in the other end's certificate, of a connection with TLS."""
+        """Returns the DNS names in the subjectAltName of the peer's TLS certificate."""
         certificate = self._transport.get_extra_info("peercert") or {}
         return frozenset([name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS"])
 
-    # What the node asks for.
+    # Methods for the transport.
 
     def send(self, payload: bytes) -> bool:
-        """Whether `payload` was taken. It leaves with `flush` or, in one write with all else, when the turn ends."""
+        """Queues `payload` until `flush`, or the end of this loop turn. Returns whether it was queued.
+
+        Closes the connection if the peer reads too slowly.
+        """
         if self.state is not State.ESTABLISHED:
             return False
         assert 0 < len(payload) <= self._limits.max_message_size_bytes, "the sender splits what is too large"
@@ -194,15 +197,15 @@ class PeerConnection:
             self._timer = self._loop.call_later(self._limits.drain_timeout_s, self._transport.abort)
 
     def abandon(self) -> None:
-        """Whoever dialled has given up, perhaps in the very moment in which the connection came about.
+        """Cleans up after a dial that failed or was canceled, perhaps just as the connection was made.
 
-        uvloop then closes it and tells nobody; so this end takes it as lost.
+        In that case uvloop closes the socket without calling `connection_lost`, so this method calls it.
         """
         if self.state is not State.CONNECTING and not self.ended.is_set():
             self.close("the attempt to connect was canceled")
             self.connection_lost(None)
 
-    # What asyncio tells.
+    # Callbacks of asyncio.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods of asyncio.Transport, but not the class.
@@ -233,17 +236,17 @@ class PeerConnection:
             self._loop.call_exception_handler({"message": "a callback of the peer network failed", "exception": error})
 
     def eof_received(self) -> None:
-        """The loop closes the connection."""
+        """Does nothing, which makes the event loop close the connection."""
 
     def pause_writing(self) -> None:
-        """`send` has a limit of its own."""
+        """Does nothing: `send` limits the buffer itself."""
 
     def resume_writing(self) -> None:
-        """Nothing was paused."""
+        """Does nothing, since writing is never paused."""
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self.ended.is_set():
-            return  # It was abandoned, and this loop is one that tells.
+            return  # `abandon` has already called this.
         if not self.closed:
             self._set_closed(f"the connection failed: {exc}" if exc else "the other end closed the connection")
         if self._timer is not None:
@@ -262,7 +265,7 @@ class PeerConnection:
         else:
             message = decode_handshake(payload)
             if isinstance(message, Refusal):
-                # Every release has these words in that reason, and in no other.
+                # In every release, only the refusal of a version contains these words.
                 self.is_version_refused = "protocol version" in message.reason
                 self.close(f"it refused the connection: {message.reason}")
             elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
@@ -283,7 +286,7 @@ class PeerConnection:
                 raise ProtocolError(f"received a {type(message).__name__} at the wrong place of the handshake")
 
     def _greet(self, protocol_version: int) -> None:
-        """The first frames of each direction have no epoch, for their receiver has not been heard yet."""
+        """Sends this end's handshake messages. They carry epoch 0, since the epochs are not exchanged yet."""
         self._write(HANDSHAKE_EPOCH, encode(self._owner.own_hello(self._epoch, protocol_version)))
         if protocol_version >= CLUSTER_ID_VERSION:
             self._write(HANDSHAKE_EPOCH, encode(self._owner.notice()))
@@ -296,7 +299,7 @@ class PeerConnection:
         reason = self._owner.refusal_reason(self, hello)
         apart = None if reason is not None else self._owner.why_kept_out(hello, notice, self.settings)
         if apart is not None and notice is not None and self.dialled is None:
-            # So the other end finds the same.
+            # Send a greeting instead of a Refusal, so that the peer finds the same conflict itself.
             self._greet(hello.protocol_version)
             self.drain_and_close(f"refused: {apart}")
         elif reason := reason or apart:
@@ -327,10 +330,10 @@ class PeerConnection:
         self._timer = self._loop.call_at(due_at_s, self._watch, due_at_s)
 
     def _watch(self, due_at_s: float) -> None:
-        """Four times in `idle_timeout_s`: see whether the other end lives, and show that this one does."""
+        """Closes a silent connection, or sends a keep-alive if one is due. Runs four times per `idle_timeout_s`."""
         now_s = self._loop.time()
         interval_s = self._limits.idle_timeout_s / 4
-        # The time in which this process stood still does not count. The other end may have had the same long entry.
+        # Time in which this process was stalled does not count. The peer may have applied the same long entry.
         self._received_at_s = min(now_s, self._received_at_s + max(0.0, now_s - due_at_s))
         if now_s - self._received_at_s >= self._limits.idle_timeout_s:
             self.close(f"nothing was received for {self._limits.idle_timeout_s} s")
@@ -354,7 +357,7 @@ class PeerConnection:
         self._outgoing_size_bytes += HEADER_SIZE_BYTES + len(payload)
 
     def flush(self) -> None:
-        """Write what `send` took."""
+        """Writes the queued frames to the socket."""
         if not self._outgoing:
             return
         if self.state is not State.CLOSED:

@@ -17,7 +17,7 @@ ALLOW_WEAKER_NODES: Final = "[security] allow_weaker_nodes"
 
 
 def why_weaker(own_id: str, own: Mapping[str, str], peer: str, theirs: Mapping[str, str]) -> str | None:
-    """Why one of two nodes keeps the other out, and what to do; None if neither does. Both come to the same answer."""
+    """Returns an error message if either node refuses the other for weaker security. Both nodes get the same result."""
     for (strict_id, strict), (weak_id, weak) in (((own_id, own), (peer, theirs)), ((peer, theirs), (own_id, own))):
         if strict.get(ALLOW_WEAKER_NODES) == "true":
             continue

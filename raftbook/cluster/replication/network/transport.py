@@ -1,14 +1,14 @@
 # Compiled with mypyc.
 """The peer network of a node: one TCP connection to every other node, for as long as the process runs.
 
-Of two nodes, the one with the smaller id dials, again and again for ever, and the other accepts: one connection for a
-pair, and no ties. Peers may come and go (`set_peers`). A fault of a peer or of the network ends a connection and never
-more than that: it is logged, and made anew. peer_connection.py has the handshake.
+Of two nodes, the one with the smaller id dials, and keeps retrying. The other accepts. So each pair has one connection.
+Peers can change (`set_peers`). A fault of a peer or of the network only ends a connection, which is logged and dialled
+again. peer_connection.py has the handshake.
 
-While a cluster's nodes are those of its configuration, nobody else is let in. Where the log names them, two nodes may
-have different parts of it, and so different names and addresses. Then every node of the cluster is let in, and the
-other one of a pair dials as well when it has waited for a while. If two connections cross, the one that the smaller id
-dialled stays. A node without a log cannot know which of the two is the case, so it lets in every node that has one.
+While the configuration defines the cluster's nodes, no other node is accepted. Once the log defines them, two nodes may
+know different names and addresses, since one of them may lag. Then every node of the cluster is accepted, and the
+larger id dials too after a while. If both dial at once, the smaller id's connection stays. A node without a log cannot
+know which case applies, so it accepts every node that has a log.
 
 | bound | at the bound |
 |---|---|
@@ -52,7 +52,7 @@ from raftbook.cluster.replication.network.peer_connection import PeerConnection,
 from raftbook.cluster.replication.network.settings import why_weaker
 
 Address = tuple[str, int]
-"""Host and port; config.Address is one."""
+"""A host and a port, such as a config.Address."""
 
 
 log = get_logger()
@@ -62,7 +62,7 @@ _random: Final = secrets.SystemRandom()
 _STRANGER_LOG_INTERVAL_S: Final = 1.0
 _LISTEN_BACKLOG: Final = 1024
 REFUSED_KEPT_S: Final = 3.0
-"""Longer than a node takes to dial again."""
+"""The time for which a refused node is listed in `kept_out`. It is longer than a node takes to dial again."""
 _FAULTS_KEPT: Final = 4
 
 Waiting = TypeVar("Waiting", PeerConnection, asyncio.Task[None])
@@ -87,14 +87,15 @@ class _Refused(NamedTuple):
 
 
 class TcpPeerTransport:
-    """The PeerTransport (messages.py) between processes.
+    """The PeerTransport (messages.py) over TCP.
 
-    `fresh` and `notice` are what this node says in a handshake, and `feature_level` is the level of its exchange. All
-    are asked at every handshake. The callbacks run on the loop that `start` ran on, for each peer in strict order:
-    connected, messages, disconnected. `peers` are those of the configuration; after `set_peers` they may also be about
-    nodes that are no peers. A ProtocolError that `on_message` raises ends that connection; any other exception goes to
-    the loop's exception handler, where the node halts. `listener` is a socket that is bound to `listen_address`
-    already, where the node has one. `settings` are those that all nodes must share.
+    Each handshake calls `fresh` and `notice` for what this node announces, and `feature_level` for the level of its
+    exchange. `peers` are the configured nodes, and `settings` those that all nodes must share. `listener` is an
+    optional socket that is already bound to `listen_address`.
+
+    The callbacks run on the loop that ran `start`, for each peer in strict order: connected, messages, disconnected.
+    After `set_peers` they may also concern nodes that are not listed as peers. A ProtocolError from `on_message` ends
+    that connection. Any other exception goes to the loop's exception handler, which halts the node.
     """
 
     def __init__(
@@ -132,7 +133,7 @@ class TcpPeerTransport:
         self.notice = notice
         self.own_settings: Final = settings or {}
         self._refused: dict[str, _Refused] = {}
-        """By node, the oldest first."""
+        """The latest refusal of each node that was kept out, oldest first."""
         self._on_connected = on_connected
         self._on_disconnected = on_disconnected
         self.on_message = on_message
@@ -143,25 +144,25 @@ class TcpPeerTransport:
         self.is_flush_expected = False
         self._acceptor: Acceptor | None = None
         self._knocking: dict[asyncio.Task[None], str] = {}
-        """The handshakes of TLS with strangers, the oldest first -> their sources."""
+        """The tasks that run TLS handshakes of accepted sockets, oldest first, with their source addresses."""
         self._tcp = Dialler()
         self._diallers: dict[str, asyncio.Task[None]] = {}
         self._open: dict[PeerConnection, None] = {}
         self._strangers: dict[PeerConnection, str] = {}
-        """Accepted and in the handshake of ours, the oldest first -> their sources."""
+        """Accepted connections that are still in the peer handshake, oldest first, with their source addresses."""
         self._established: dict[str, PeerConnection] = {}
         self.connected: tuple[str, ...] = ()
         """The peers that can be sent to, sorted."""
         self.unflushed: list[PeerConnection] = []
-        """The connections that were given something since the last `flush`."""
+        """The connections that have queued frames since the last `flush`."""
         self._newest: tuple[Message | None, bytes] = (None, b"")
-        """What was encoded last."""
+        """A cache of the last message sent, and its encoding."""
         self._faults: dict[str, list[str]] = {}
-        """By peer: the last reasons that were logged since it was connected."""
+        """For each peer, the latest failures that were logged since it was last connected."""
         self._stranger_faults_unlogged = 0
         self._stranger_fault_logged_at_s = float("-inf")
 
-    # What the node asks for.
+    # Methods for the node.
 
     async def start(self) -> None:
         """Listen and dial. Raises AddressInUseError, or ConfigError where the address is not this machine's."""
@@ -177,10 +178,10 @@ class TcpPeerTransport:
         self._dial_peers()
 
     def set_peers(self, peers: Mapping[str, tuple[Address, ...]]) -> None:
-        """The nodes to connect to, each with the addresses to try in turn. Before `start` or at any time after it.
+        """Sets the nodes to connect to, each with the addresses to try in turn. It may be called before `start`.
 
-        No connection ends by this, since one end may know sooner than the other. For the same reason, any node of the
-        cluster is let in from now on.
+        It closes no connection, since one end may learn of a change sooner than the other. For the same reason, any
+        node of the cluster is accepted from now on.
         """
         assert self._node_id not in peers, "peers are the other nodes"
         for peer in [peer for peer in self._diallers if peers.get(peer) != self._peers[peer]]:
@@ -230,7 +231,7 @@ class TcpPeerTransport:
         return tuple([peer for peer in peers if self.send(peer, message)])
 
     def expect_flush(self) -> None:
-        """The caller will call `flush` before it returns to the loop. So what it sends needs no turn of the loop."""
+        """Promises that the caller calls `flush` before it yields to the loop, so that no flush is scheduled."""
         self.is_flush_expected = True
 
     def flush(self) -> None:
@@ -287,9 +288,10 @@ class TcpPeerTransport:
             task.result()
 
     def _one_too_many(self, waiting: dict[Waiting, str], source: str) -> Waiting | None:
-        """The one that has to go, taken out of `waiting`, whose values are sources and whose last one has just come.
+        """Removes and returns the oldest handshake if a new one from `source` has exceeded a limit. Otherwise None.
 
-        A real peer is through its handshake within milliseconds; the one that waits longest is the idle one.
+        `waiting` maps handshakes to their sources. A real peer finishes within milliseconds, so the oldest is the most
+        likely to be idle.
         """
         of_source = [one for one, its_source in waiting.items() if its_source == source]
         if len(of_source) > self._limits.max_strangers_per_source:
@@ -307,7 +309,7 @@ class TcpPeerTransport:
         limits = self._limits
         delay_s = limits.redial_min_delay_s
         may_be_dialled = peer < self._node_id
-        for address in cycle(addresses):  # Without any, the peer has to dial.
+        for address in cycle(addresses):  # With no addresses, the peer has to dial.
             while may_be_dialled or peer in self._established:
                 if peer in self._established:
                     await self._established[peer].ended.wait()
@@ -334,7 +336,7 @@ class TcpPeerTransport:
         timeout_s = self._limits.handshake_timeout_s
         try:
             tcp = await self._tcp.connect(address[0], address[1], timeout_s)
-            if peer in self._established:  # It has dialled meanwhile, as during a slow lookup.
+            if peer in self._established:  # The peer dialled in meanwhile, perhaps during a slow lookup.
                 tcp.close()
                 return None
             with closed_on_error(tcp):
@@ -346,7 +348,7 @@ class TcpPeerTransport:
                         server_hostname=peer if self._tls else None,
                     )
             is_made = True
-        except OSError as error:  # TimeoutError and ssl.SSLError are among them.
+        except OSError as error:  # This includes TimeoutError and ssl.SSLError.
             silence = f"no answer within {timeout_s:g} s" if isinstance(error, TimeoutError) else "it hung up"
             reason = str(error) or silence
             if self._tls and not isinstance(error, DialError):
@@ -362,10 +364,10 @@ class TcpPeerTransport:
         epoch = _random.randrange(1, 2**63)
         return PeerConnection(self, self._limits, epoch=epoch, dialled=dialled, protocol_version=protocol_version)
 
-    # What connections tell.
+    # Callbacks of the connections.
 
     def connection_changed(self) -> None:
-        """One can be sent to, or no longer."""
+        """Updates `connected` after a connection was established or closed."""
         self.connected = tuple(sorted(peer for peer, end in self._established.items() if not end.closed))
 
     def connection_opened(self, connection: PeerConnection) -> None:
@@ -384,7 +386,7 @@ class TcpPeerTransport:
         return Hello(protocol_version, self._cluster, self._node_id, self._start_number, self._fresh(), epoch)
 
     def refusal_reason(self, connection: PeerConnection, hello: Hello) -> str | None:
-        """Why this node cannot accept `hello`, in words that say what to do; None if it can."""
+        """Returns an error message with advice if this node cannot accept `hello`, or else None."""
         own, other, dialled, level = self._node_id, hello.node_id, connection.dialled, self._feature_level()
         may_know_more = not hello.fresh and (self._fresh() or self.notice().binding is not None)
         is_closed = self._is_configured and not may_know_more
@@ -432,7 +434,7 @@ class TcpPeerTransport:
             return f"the certificate of node {other} does not contain its id: create one with the DNS name {other}"
         connected = self._established.get(other)
         if connected is not None and connected.hello is not None and 0 < hello.start < connected.hello.start:
-            # If each replaced the other again and again, both would confirm entries and vote.
+            # Refuse the older process. If the two kept replacing each other, both would acknowledge entries and vote.
             reason = (
                 f"node {other} runs twice, and {own} talks only to the process that started last (at "
                 f"{connected.source}), not to the other one (at {connection.source}): stop one of them"
@@ -442,7 +444,7 @@ class TcpPeerTransport:
         return None
 
     def why_kept_out(self, hello: Hello, notice: ClusterNotice | None, settings: Mapping[str, str]) -> str | None:
-        """Why this node and one that has passed `refusal_reason` stay apart; None if they may connect."""
+        """Returns an error message if the cluster ids or security settings conflict. Call `refusal_reason` first."""
         other = hello.node_id
         if reason := why_apart(self._node_id, self.notice(), other, notice):
             has_log = not hello.fresh if notice is None else notice.commit_index > 0
@@ -479,7 +481,10 @@ class TcpPeerTransport:
         self._on_connected(peer, hello)
 
     def _loses_crossing(self, newer: PeerConnection, earlier: PeerConnection) -> bool:
-        """Two nodes that dial each other at once must keep the same connection, whichever each saw last."""
+        """Whether to drop `newer` because both nodes dialled at once.
+
+        Both keep the connection that the smaller id dialled, whichever was established first at their end.
+        """
         assert newer.hello is not None
         assert earlier.hello is not None
         is_smaller = self._node_id < newer.peer
@@ -492,7 +497,7 @@ class TcpPeerTransport:
         )
 
     def connection_ended(self, connection: PeerConnection) -> None:
-        """Once for every connection that was opened; `close_reason` says why."""
+        """Removes a closed connection, and reports its `close_reason`. Called once for each opened connection."""
         self._open.pop(connection, None)
         self._strangers.pop(connection, None)
         if connection.hello is not None and self._established.get(connection.peer) is connection:

@@ -1,4 +1,4 @@
-"""The node's folder as a handful of file operations.
+"""The file operations on a node's folder, and their guarantees of durability.
 
 `Disk` is what the write-ahead log and the snapshot store know of a file system: flat names in one folder,
 bytes that are written at the end or over zeros, and two kinds of sync. `FileDisk` is the real one; the simulator has
@@ -9,16 +9,15 @@ offline/node_folder.py. The contract between them is POSIX's, read strictly:
   part of them, in any order, and leave holes of other bytes;
 - a name that was created, renamed or removed is durable only after `sync_directory`; a rename is atomic.
 
-After a failed `sync` nothing is known about the file (Linux may drop the dirty pages and report success the
-next time), so whoever gets a StorageError from a write or a sync ends the process. The next process may read what never
-got to the disk, and a sync would not tell it so. Therefore it writes what no record confirms again, to another file.
-Names are different, since file systems keep them in a journal: if a `sync_directory` fails and a later one succeeds,
-all names are durable. A full disk is the exception: StorageFullError says that nothing was done.
+After a failed `sync` the file's contents are unknown: Linux may drop the dirty pages, and report success the next time.
+So a StorageError from a write or a sync must end the process. The next process may still read bytes that never reached
+the disk, and a sync would not reveal it. Therefore it copies unconfirmed records to a new file. File names are safer,
+since file systems journal them: if a `sync_directory` fails and a later one succeeds, all names are durable. A full
+disk need not end the process: StorageFullError means that nothing was changed.
 
-**The reserve** is a file that holds nothing but room. What a node must be able to write also on a full disk, its term,
-its vote and what it has begun, is written with `may_use_reserve`: then the reserve gives up as much as is missing. It
-shrinks by little at a time, so that what filled the disk cannot take it all at once; storage_space.py says when it is
-taken back.
+**The reserve** is a file that only occupies space. A node must be able to write its term, its vote and work in progress
+even on a full disk. Such writes pass `may_use_reserve`, which shrinks the reserve as needed. It shrinks in small steps,
+so that whatever filled the disk cannot take all of it at once. storage_space.py refills it.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ if not IS_WINDOWS:  # `in_memory` imports this file there too.
 Durability = Literal["fsync", "os"]
 
 RESERVE_STEP_BYTES: Final = 1024 * 1024
-"""What the reserve gives up at a time, unless more is missing."""
+"""The smallest step by which the reserve shrinks."""
 
 _LOCK_NAME: Final = "lock"
 _RESERVE_NAME: Final = "reserve"
@@ -67,17 +66,17 @@ _ADVICE: Final = {
 
 
 def refusal(action: str, place: object, error: OSError) -> StorageError:
-    """What an operator is told when the operating system refuses to `action` the file or folder `place`."""
+    """Turns an OSError into a StorageError with advice for the operator: "cannot `action` `place`: ..."."""
     advice = _ADVICE.get(error.errno or 0, "check that disk and folder, then start the node again")
     kind = StorageFullError if error.errno in NO_ROOM else StorageError
     return kind(f"cannot {action} {place}: {error.strerror}; {advice}")
 
 
 class ReadableDisk(Protocol):
-    """The files of one folder, to read. Names are plain file names; every failure is a StorageError."""
+    """Read access to the files of one folder. Names are plain file names, and every failure is a StorageError."""
 
     def path(self, name: str) -> str:
-        """How to name this file to an operator."""
+        """Returns the file's path, for messages to the operator."""
 
     def names(self) -> list[str]:
         """Every file of the folder, sorted; without the lock and the reserve."""
@@ -86,30 +85,30 @@ class ReadableDisk(Protocol):
         """Length in bytes."""
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
-        """Up to `size_bytes` from `offset` on; to the end where it is None. Short only at the end."""
+        """Reads `size_bytes` from `offset`, or all the rest if None. Returns fewer only at the end of the file."""
 
 
 class Disk(ReadableDisk, Protocol):
-    """A folder that belongs to a node: what it reads there, and what it changes."""
+    """Read and write access to a node's folder."""
 
     def create(self, name: str, *, may_use_reserve: bool = False) -> None:
-        """Makes an empty file, which must not exist yet. StorageFullError: there is none."""
+        """Creates an empty file, which must not exist yet. After a StorageFullError, no file was created."""
 
     def append(self, name: str, data: bytes, *, may_use_reserve: bool = False) -> None:
         """Writes all of `data` at the end of an existing file.
 
-        StorageFullError: there was no room, and the file has the length that it had. A crash may have come before
-        that, so part of `data` can be found there then, as of any append that was not synced.
+        After a StorageFullError, the file has its old length again. A crash may still leave a part of `data` in it, as
+        with any append that was not synced.
         """
 
     def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
-        """As `append`, at `offset`: the end of the file, or a place from which on it holds only zeros.
+        """Writes `data` at `offset`, which must be the end of the file, or be followed only by zeros.
 
         After a StorageFullError, the file ends at `offset`. Some file systems need room even to replace zeros.
         """
 
     def append_zeros(self, name: str, size_bytes: int) -> None:
-        """As `append`, of zeros that small writes will replace. Never uses the reserve."""
+        """Appends zeros, to preallocate space for later small writes. Never uses the reserve."""
 
     def sync(self, name: str) -> None:
         """Returns when the file's bytes and length are durable."""
@@ -130,16 +129,16 @@ class Disk(ReadableDisk, Protocol):
         """Space that the node may still fill, the reserve not counted."""
 
     def reserve(self, size_bytes: int) -> None:
-        """Makes the reserve so large, or leaves it as it is where there is no room for that."""
+        """Resizes the reserve. Leaves it unchanged if the disk has no room for that."""
 
     def reserve_bytes(self) -> int:
-        """What the reserve holds now."""
+        """Returns the current size of the reserve."""
 
     def lock(self) -> None:
-        """Takes the folder for this process. DataFolderError where another process has it."""
+        """Locks the folder for this process. Raises DataFolderError if another process has locked it."""
 
     def close(self) -> None:
-        """Gives the folder and every open file back."""
+        """Closes all open files, and releases the lock."""
 
 
 def discard(disk: Disk, *names: str) -> None:
@@ -161,13 +160,12 @@ def replace_file(disk: Disk, name: str, data: bytes, *, temporary: str = "", may
 
 
 class FileDisk:
-    """A folder of the real file system, made where it is missing.
+    """A Disk on the real file system. The folder is created if it is missing.
 
-    `durability` "fsync" makes `sync` mean what it says; with "os" both syncs do nothing, so the node survives
-    being killed but not a loss of power. Files are readable by their owner alone (mode 0600).
+    With `durability` "os" instead of "fsync", both kinds of sync do nothing. The data then survive a kill, but not a
+    loss of power. Only their owner can read the files (mode 0600).
 
-    Not for concurrent use of the same name; different names may be used from different threads. The reserve belongs to
-    one thread at a time: the one that writes with `may_use_reserve`.
+    Threads may use different files at once, but not the same file. Only one thread at a time may use the reserve.
     """
 
     def __init__(self, folder: Path | str, durability: Durability = "fsync") -> None:
@@ -234,7 +232,7 @@ class FileDisk:
             return os.lseek(self._open(name), 0, os.SEEK_END)
 
     def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
-        # Nearly always one write does, and an order waits for it; without the machinery around it takes half as long.
+        # Fast path: one write nearly always suffices, and an order waits for it. The retry logic would double the time.
         try:
             size_bytes = os.pwrite(self._open(name), data, offset)
         except OSError as error:
@@ -316,7 +314,7 @@ class FileDisk:
         return self._reserve_bytes
 
     def _found_reserve_bytes(self) -> int:
-        """What the last process left. Of a copy that has holes, only what really takes up room."""
+        """Returns the size of an existing reserve file. Only allocated blocks count, since a copy may be sparse."""
         try:
             status = self._at(_RESERVE_NAME).stat()
         except FileNotFoundError:
@@ -326,7 +324,7 @@ class FileDisk:
     def _make_room_for(
         self, operation: Callable[[], None], missing_bytes: Callable[[], int], *, may_use_reserve: bool
     ) -> None:
-        """Repeats `operation` for as long as the disk is full and the reserve has something to give."""
+        """Runs `operation`. If the disk is full and `may_use_reserve`, shrinks the reserve and retries."""
         while True:
             try:
                 operation()
@@ -350,7 +348,7 @@ class FileDisk:
                     f"{self._folder} is in use by another process{f' ({holder})' if holder else ''}; stop "
                     "that process, or give this node another --data-dir"
                 ) from None
-            # Of fixed length, so that a full disk has room for it from the second start on.
+            # The process id has a fixed length, so that later starts can overwrite it even on a full disk.
             os.pwrite(descriptor, b"%-10d\n" % os.getpid(), 0)
             self._lock_descriptor = descriptor
 
@@ -387,10 +385,10 @@ _DISKS: Final[weakref.WeakSet[FileDisk]] = weakref.WeakSet()
 
 
 def _forget_descriptors_in_child() -> None:
-    """A child that writes a snapshot opens what it needs by itself, and has closed whatever it inherited.
+    """Closes the descriptors that a forked child has inherited. The child opens the files that it needs itself.
 
-    Above all the lock, which lives as long as any process that inherited it, and would keep a restarted node out of its
-    folder after the parent was killed. Closing the copies leaves the parent's own.
+    This matters most for the lock, which lasts while any process has it open. A surviving child would otherwise lock a
+    restarted node out of its folder. The parent's descriptors stay open.
     """
     for disk in _DISKS:
         disk.close()
@@ -401,7 +399,7 @@ if not IS_WINDOWS:
 
 
 _NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS, errno.ENOTTY)
-"""How a file system, such as one over a network, says that it does not have a call."""
+"""The errors with which a file system, such as a network one, reports an unsupported call."""
 
 _WRITTEN_AT_ONCE: Final = 1024 * 1024
 
@@ -423,7 +421,7 @@ def sync_names(folder: Path) -> None:
 
 
 def _sync_fully(descriptor: int) -> bool:
-    """On macOS, where fsync leaves the bytes in the cache of the disk. False where that does not exist."""
+    """Syncs with macOS's F_FULLFSYNC, since its fsync stops at the disk's cache. Returns False if unsupported."""
     command: int | None = getattr(fcntl, "F_FULLFSYNC", None)
     if command is not None:
         with _ignored(_NOT_SUPPORTED):
@@ -434,7 +432,7 @@ def _sync_fully(descriptor: int) -> bool:
 
 @contextmanager
 def _ignored(numbers: tuple[int, ...]) -> Iterator[None]:
-    """Errors of the operating system with these numbers."""
+    """Suppresses an OSError whose errno is one of `numbers`."""
     try:
         yield
     except OSError as error:
@@ -443,7 +441,7 @@ def _ignored(numbers: tuple[int, ...]) -> Iterator[None]:
 
 
 def _allocate(descriptor: int, start: int, end: int) -> bool:
-    """Takes up the room of the bytes from `start` to `end`, which lie after the end of the file; False without room."""
+    """Extends the file from `start` to `end` with allocated blocks. Returns False if the disk has no room."""
     try:
         if hasattr(os, "posix_fallocate"):
             with _ignored(_NOT_SUPPORTED):

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Records of the write-ahead log: their bytes, and the state of a log that they add up to.
+"""The record format of the write-ahead log, and the state that results from a sequence of records.
 
 A record (little-endian) is
 
@@ -16,9 +16,9 @@ A record (little-endian) is
 | 38 | 8 | term | Raft term, see RecordKind |
 | 46 | | body | |
 
-`synced` tells damage from a torn tail. A crash may lose or tear anything written after the last sync, and may
-leave later bytes whole after a hole. But where a whole record says that the broken place was durable before,
-no crash explains it.
+`synced` distinguishes corruption from a torn tail. A crash may lose or tear anything written after the last sync, and
+may leave intact records after a hole. But if an intact record says that the broken bytes had been synced, a crash
+cannot explain them.
 """
 
 from __future__ import annotations
@@ -44,12 +44,12 @@ MAX_INTEGER: Final = 2**63 - 1
 
 
 class RecordKind(IntEnum):
-    """What a record does to the log. The numbers are part of the stored format."""
+    """The types of records. The numbers are part of the stored format."""
 
     SEGMENT = 1
-    """First of every segment: whose it is, and the state of the log before it (see write_ahead_log)."""
+    """The header of a segment: its cluster and node, and the state of the log before it (see write_ahead_log)."""
     ENTRY = 2
-    """`index`, `term`, body = command."""
+    """A log entry with `index` and `term`. The body is its command."""
     TRUNCATE = 3
     """Every entry from `index` on is gone."""
     VOTE = 4
@@ -61,10 +61,10 @@ class RecordKind(IntEnum):
     RESET = 7
     """The log is empty and goes on after `index`, `term`: those of a snapshot that a peer sent."""
     MARK = 8
-    """Carries `synced`, so that damage to the newest records is known as such too.
+    """Exists for its `synced` field, so that damage to the newest records is not mistaken for a torn tail.
 
-    It may also say that the log is committed up to `index`, and have a body: the binding to a cluster (binding.py).
-    Releases without these pass over both, so a node can go back to them.
+    It may also carry the commit index in `index`, and the binding to a cluster (binding.py) as its body. Older releases
+    ignore both, so a node can be downgraded.
     """
 
 
@@ -86,10 +86,11 @@ def encode_record(record: Record, previous_crc: int, offset: int, synced: int) -
 class SegmentReader:
     """Iterates over the whole records of one segment's bytes, in order, and stops at the first broken one.
 
-    `previous_crc` None accepts any chain at the start. Afterwards `end` is where the whole records stop, `crc` the crc
-    of the last of them, and `count` their number. Up to `vouched_end` some record says that the bytes were durable;
-    `content_end` is where the last record stops that is more than an empty MARK, `content_crc` its crc. About 1 µs per
-    record.
+    If `previous_crc` is None, the first record may follow any other. It takes about 1 µs per record. Afterwards:
+
+    - `end`, `crc` and `count` are the end offset, the last CRC and the number of the intact records.
+    - `vouched_end` is the highest offset that any record reports as synced.
+    - `content_end` and `content_crc` are like `end` and `crc`, but leave out empty MARKs at the end.
     """
 
     def __init__(self, data: bytes, previous_crc: int | None) -> None:
@@ -124,9 +125,9 @@ class SegmentReader:
             yield Record(kinds[kind], index, term, body)
 
     def contradiction(self) -> int | None:
-        """Offset of a whole record after `end` that says that the bytes at `end` were durable, if there is one.
+        """Returns the offset of an intact later record which says that the bytes at `end` were synced, or None.
 
-        Then `end` is damage. Without one, what follows `end` is a tail that a crash tore. O(bytes after `end`).
+        Such a record proves corruption. Without one, the bytes after `end` are a torn tail. O(bytes after `end`).
         """
         data, broken_at = self._data, self.end
         magic_at = data.find(MAGIC, broken_at + _MAGIC_AT)
@@ -158,7 +159,7 @@ _first_index: Final = attrgetter("first_index")
 
 @dataclass(slots=True)
 class LogState:
-    """What the records up to some place add up to, without the commands.
+    """The log's metadata after a sequence of records: term, vote and indexes, but not the commands.
 
     Invariants: base_index <= last_index; `term_starts` ascends in index and term and lies above base_index;
     no entry has a term above `term`; term never falls, and within a term a vote never changes.
@@ -192,7 +193,7 @@ class LogState:
         return self.term_starts[position - 1].term if position else self.base_term
 
     def objection(self, record: Record) -> str | None:
-        """Why `record` cannot come next, or None if it can."""
+        """Returns the reason why `record` is not valid as the next record, or None if it is."""
         kind, index, term, body = record
         if not (0 <= index <= MAX_INTEGER and 0 <= term <= MAX_INTEGER and len(body) <= MAX_BODY_BYTES):
             return f"{kind.name} {index}, term {term}, {len(body)} bytes is out of range"
@@ -214,7 +215,7 @@ class LogState:
         return None
 
     def apply(self, record: Record) -> None:
-        """Takes in a record to which there is no objection. O(1), amortized."""
+        """Updates the state with a record that has passed `objection`. Amortized O(1)."""
         kind, index, term, body = record
         if kind is RecordKind.ENTRY:
             if term != self.last_term:
@@ -242,7 +243,7 @@ class LogState:
             self.binding = body or self.binding
 
     def _reach(self, term: int) -> None:
-        """A node is at least in the term of its entries, whoever may have forgotten to say so."""
+        """Raises the current term to that of an entry or a snapshot, even if no VOTE record has announced it."""
         if term > self.term:
             self.term, self.voted_for = term, None
 

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Segments of the write-ahead log: how one is begun, written and read back (write_ahead_log.py has the rules)."""
+"""Creates, writes and reads the segment files of the write-ahead log. write_ahead_log.py has the rules."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SEGMENT_NAME: Final = re.compile(r"log-(\d{16})", re.ASCII)
 
 
 class Identity(NamedTuple):
-    """Whose data it is."""
+    """The cluster and the node that own a data folder."""
 
     cluster: str
     node_id: str
@@ -36,12 +36,10 @@ class Identity(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """What a log held when it was opened.
+    """The contents of a log at the time it was opened.
 
     `base_index`, `base_term`: the last entry that a snapshot covers, 0 and 0 in a new log. `entries` are (index,
     term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is no voter.
-
-    The node knew that the log is committed up to `commit_index`. `binding` is empty if it knew no id of its cluster.
     """
 
     term: int
@@ -70,7 +68,7 @@ class ClosedSegment:
 
 @dataclass(slots=True)
 class LogImage:
-    """The log as it stands on disk: the worker's side."""
+    """The state of the log as written to disk, and the position in its current segment. The worker side owns it."""
 
     state: LogState
     closed: list[ClosedSegment]
@@ -79,11 +77,11 @@ class LogImage:
     synced_bytes: int
     crc: int
     is_vouched_for: bool = True
-    """Whether some record says of all before it in the current segment that it was durable, empty MARKs aside."""
+    """Whether every record of the current segment, except empty MARKs, is reported as synced by a later record."""
     truncated: bool = False
     """Whether some segment may hold entries that were truncated since."""
     zeros_end: int = 0
-    """Up to here, the current segment has zeros after its records."""
+    """The offset at which the preallocated zeros of the current segment end."""
 
     def apply(self, record: Record) -> None:
         self.state.apply(record)
@@ -133,7 +131,10 @@ def rewrite_segment(disk: Disk, image: LogImage) -> None:
 def start_segment(
     disk: Disk, identity: Identity, image: LogImage, *, starts_anew: bool, entries: Iterable[tuple[int, int, bytes]]
 ) -> None:
-    """Makes the next segment the current one. It stands under its name only when it is whole and durable."""
+    """Creates the next segment atomically and durably, and makes it the current one.
+
+    With `starts_anew`, it holds `entries`, and replaces all earlier segments.
+    """
     number = image.number + 1
     state = image.state
     if starts_anew:
@@ -171,7 +172,7 @@ def _encode_header(header: _SegmentHeader) -> bytes:
 
 
 def _decode_header(body: bytes) -> _SegmentHeader:
-    """ValueError for anything that `_encode_header` of this version does not write."""
+    """Decodes a segment header. Raises _VersionError for another format version, and other errors if malformed."""
     fields = cbor2.loads(body)
     if not (isinstance(fields, list) and fields and type(fields[0]) is int):
         raise ValueError("no header")
@@ -194,9 +195,9 @@ class _VersionError(Exception):
 
 
 class Damage(NamedTuple):
-    """Bytes that were once durable and are wrong: from `offset` on nothing in the file is to be trusted.
+    """Corruption of bytes that were once durable. Nothing in the file from `offset` on can be trusted.
 
-    `message` says it in a sentence, with what helps.
+    `message` describes it for the operator, with advice.
     """
 
     path: str
@@ -218,16 +219,16 @@ class SegmentReport(NamedTuple):
 
 
 def inspect(disk: ReadableDisk, identity: Identity | None = None) -> InspectedLog | None:
-    """Reads all segments, changing nothing; None where there are none. With `identity`, refuses those of anyone else.
+    """Reads all segments without changing them. Returns None if there are none. O(bytes of the log).
 
-    Also of a log that its node is writing to: then up to some record that was whole at that moment. Damage is part of
-    the answer. DataFolderError: it is another node's or cluster's log, or another version's. O(bytes of the log).
+    It also works while the node writes, and then stops at the last complete record. Damage is reported in the result.
+    Raises DataFolderError if the log has another format version, or does not belong to `identity`.
     """
     numbers = [int(match[1]) for name in disk.names() if (match := _SEGMENT_NAME.fullmatch(name))]
     if not numbers:
         return None
-    # A removal that a crash undid in part leaves older segments before a gap; nothing of them is needed, or
-    # what is needed turns out to be missing below.
+    # A crash during a removal can leave old segments before a gap in the numbers. Skip them. If their entries are
+    # needed after all, `finish` reports these as missing.
     first = len(numbers) - 1
     while first > 0 and numbers[first - 1] == numbers[first] - 1:
         first -= 1
@@ -248,10 +249,10 @@ class _DamageFoundError(Exception):
 
 
 class InspectedLog:
-    """Adds up segments: all that could be read before `damage`, where there is any.
+    """The contents of a log, collected segment by segment up to the first `damage`.
 
-    `entries` is what is known of the log's end. With damage they may begin above the state's base_index + 1, and
-    `identity`, `image` and `log` are None where not even the first header could be read.
+    If there is damage, `entries` may begin after the state's base_index + 1. `identity`, `image` and `log` may be None
+    if not even the first header could be read.
     """
 
     def __init__(self, disk: ReadableDisk, identity: Identity | None) -> None:
@@ -269,14 +270,14 @@ class InspectedLog:
         return None if self.image is None else RecoveredLog.of(self.image.state, self.entries)
 
     def whole(self) -> LogImage:
-        """The log as it stands on disk. DamagedLogError where something is wrong with it."""
+        """Returns the image of the log. Raises DamagedLogError if any damage was found."""
         if self.damage is not None:
             raise DamagedLogError(self.damage.message)
         assert self.image is not None
         return self.image
 
     def read_segment(self, number: int, *, is_last: bool) -> bool:
-        """False where it is damaged: what follows is not to be read."""
+        """Adds the records of one segment. Returns False if it is damaged, and reading must stop."""
         self._name = segment_name(number)
         data = self._disk.read(self._name)
         reader = SegmentReader(data, None if self.image is None else self.image.crc)
@@ -294,7 +295,7 @@ class InspectedLog:
         self.image.size_bytes, self.image.crc = reader.end, reader.crc
         self.image.is_vouched_for = reader.content_end <= reader.vouched_end
         if is_last and self.image.is_vouched_for:
-            # Whether the MARKs at the end are on disk is unknown, and nothing may follow what may be a hole.
+            # Drop the empty MARKs at the end. They may not be on disk, and no record may follow a possible hole.
             assert reader.content_crc is not None
             self.image.size_bytes, self.image.crc = reader.content_end, reader.content_crc
         return True
@@ -311,7 +312,7 @@ class InspectedLog:
         for record in records:
             kind, index, term, body = record
             if kind is RecordKind.ENTRY and term == last_term and index == state.last_index + 1:
-                # Nearly every record: what `objection` and `apply` come to in this case, at a third of the time.
+                # Fast path for nearly every record: the same as `objection` and `apply`, in a third of the time.
                 state.last_index = index
                 entries.append((index, term, body))
                 continue
@@ -337,7 +338,7 @@ class InspectedLog:
                 raise self._damage(reader.end, f"a record is damaged that was on disk before byte {vouched_at}")
 
     def finish(self) -> None:
-        """Drops the entries that a snapshot covers. That entries are missing in front is damage, too."""
+        """Drops the entries that a snapshot covers. Records damage if the first entries after them are missing."""
         if self.image is None:
             return
         base_index = self.image.state.base_index

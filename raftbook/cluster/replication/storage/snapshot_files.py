@@ -1,4 +1,4 @@
-"""A node's snapshots as files: their form, and how they are read and verified. Nothing here changes any.
+"""The file format of snapshots, and the code that reads and verifies them. Nothing here writes.
 
 A file `snapshot-<index>-<term>` (16 digits each, so that names sort by index) is
 
@@ -44,7 +44,7 @@ _READ_BYTES: Final = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInfo:
-    """The state after the entry `index`, whose term is `term`; `size_bytes` and `digest` are the body's."""
+    """Describes the snapshot taken after entry `index` of `term`. `size_bytes` and `digest` are those of its body."""
 
     index: int
     term: int
@@ -53,7 +53,7 @@ class SnapshotInfo:
 
 
 def body_digest(body: bytes) -> bytes:
-    """BLAKE2b-256."""
+    """Returns the BLAKE2b-256 digest of a snapshot's body."""
     return blake2b(body, digest_size=DIGEST_BYTES).digest()
 
 
@@ -74,7 +74,7 @@ def encode_header(cluster: str, info: SnapshotInfo) -> bytes:
 
 
 class SnapshotFiles:
-    """The snapshots of one node, to read. Every method raises StorageError where the disk refuses."""
+    """Read access to one node's snapshots. Every method raises StorageError if a disk operation fails."""
 
     def __init__(self, disk: ReadableDisk, identity: Identity) -> None:
         self._disk = disk
@@ -82,14 +82,14 @@ class SnapshotFiles:
         self._node_id = identity.node_id
 
     def indexes(self) -> list[tuple[int, int]]:
-        """(index, term) of every snapshot there is, by name alone, ascending."""
+        """Returns (index, term) of every snapshot in ascending order. It reads only the file names."""
         matches = (_NAME.fullmatch(name) for name in self._disk.names())
         return sorted((int(match[1]), int(match[2])) for match in matches if match)
 
     def read_header(self, index: int, term: int) -> SnapshotInfo:
-        """What a snapshot says of itself, its length compared, its body not looked at.
+        """Reads and checks a snapshot's header and file size, but not its body.
 
-        SnapshotError: it is damaged. DataFolderError: it is another cluster's, or another version's.
+        Raises SnapshotError if it is damaged, and DataFolderError if it is of another cluster or format version.
         """
         name = snapshot_name(index, term)
         prefix = self._disk.read(name, 0, _PREFIX.size)
@@ -129,7 +129,7 @@ class SnapshotFiles:
         return info
 
     def verify_body(self, info: SnapshotInfo) -> None:
-        """SnapshotError where the body does not have the digest that `info` says. O(bytes), in pieces of 1 MiB."""
+        """Raises SnapshotError unless the body has the digest in `info`. O(bytes), read in pieces of 1 MiB."""
         name = snapshot_name(info.index, info.term)
         digest = blake2b(digest_size=DIGEST_BYTES)
         offset = self._body_offset(info)
@@ -140,7 +140,7 @@ class SnapshotFiles:
             raise self._damage(name, "the digest of its body does not match its header")
 
     def load(self, info: SnapshotInfo) -> bytes:
-        """The body. SnapshotError where it does not have the digest that `info` says."""
+        """Returns the snapshot's body. Raises SnapshotError unless it has the size and the digest in `info`."""
         name = snapshot_name(info.index, info.term)
         body = self._disk.read(name, self._body_offset(info))
         if len(body) != info.size_bytes or body_digest(body) != info.digest:
@@ -148,7 +148,7 @@ class SnapshotFiles:
         return body
 
     def read_chunk(self, info: SnapshotInfo, offset: int, size_bytes: int) -> bytes:
-        """Part of the body, unverified; short only at its end."""
+        """Reads a part of the body without verifying it. Returns fewer bytes only at the end."""
         name = snapshot_name(info.index, info.term)
         return self._disk.read(name, self._body_offset(info) + offset, size_bytes)
 

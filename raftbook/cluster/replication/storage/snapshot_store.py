@@ -1,22 +1,21 @@
-"""Snapshots of the replicated state on disk, and those that come from a peer.
+"""Writes, keeps and removes a node's snapshots, including those from peers. snapshot_files.py has the format.
 
-snapshot_files.py has their form. An own one gets its final name when it is accepted: what nobody has accepted, since no
-majority was known to have the same state, is void after a restart.
+The node's own snapshot gets its final name only when it is accepted, once a majority is known to have the same state. A
+restart deletes snapshots that were not accepted.
 
-**A damaged newest snapshot is never passed over**, though the older one may be sound: the log may have been
-compacted beyond the older one, and a disk that has altered one file is not to be trusted in silence with the
-next. `latest` refuses, names the damaged file, and says what helps: rebuild from the peers, or, where an older
-sound snapshot meets the log, move the damaged file away. With `log_base_index` it also refuses a newest snapshot that
-ends before the log begins.
+**A damaged newest snapshot is never skipped**, even if the older one is sound. The log may be compacted past the older
+one, and a disk that has corrupted one file should not be trusted silently. `latest` raises an error that names the file
+and the remedy: rebuild from the peers, or move the file away if the log reaches back to a sound older snapshot. With
+`log_base_index` it also refuses a newest snapshot that ends before the log begins.
 
 The newest two are kept; the older serves a transfer to a peer that began before the newest was made. A node that
 stops also keeps the one at which its log begins.
 
 A node that stops leaves a file `recent-<index>-<term>` beside its snapshot: a CRC32C, and the results of the latest
-entries. It goes with its snapshot, and no peer gets it.
+entries. It is removed with its snapshot, and is never sent to a peer.
 
 `write` may run in a forked child: it takes no lock, logs nothing and changes nothing of the store in memory. The parent
-then calls `accept`, and has what that supersedes removed in a thread, or `adopt`, which does both.
+then calls `accept`, and removes the superseded snapshots in a thread. `adopt` does both at once.
 """
 
 from __future__ import annotations
@@ -84,7 +83,7 @@ class SnapshotStore(SnapshotFiles):
         return self._latest
 
     def write(self, index: int, term: int, body: bytes) -> SnapshotInfo:
-        """Puts a snapshot on the disk, safe in a forked child; it counts for nothing before `accept`. O(bytes)."""
+        """Writes a snapshot under a temporary name, which it keeps until `accept`. Safe in a forked child. O(bytes)."""
         info = SnapshotInfo(index, term, len(body), body_digest(body))
         temporary = _temporary_name(index, term, os.getpid())
         self._disk.create(temporary)
@@ -119,16 +118,16 @@ class SnapshotStore(SnapshotFiles):
                 self._disk.remove(name)
 
     def drop_unfinished(self, index: int, term: int, process_id: int) -> None:
-        """Removes what the child `process_id` has left, which failed: on a full disk it is in the way."""
+        """Removes the files of a failed child process, which may be what fills the disk."""
         left = _temporary_name(index, term, process_id), _written_name(index, term), _recent_name(index, term)
         discard(self._disk, *left)
 
     def accept(self, index: int, term: int) -> SnapshotInfo:
-        """A child has written this snapshot, or it came from the leader: it is the newest from now on.
+        """Makes a snapshot the latest one, after a child has written it or the leader has sent it.
 
-        Where a newer one has come while it waited, that one stays the newest, and what a child has written goes. Its
-        name is durable when the directory has been synced: `remove` and `WriteAheadLog.compact` do that first.
-        Reads the header and compares the length, not the body. SnapshotError as in `latest`.
+        If a newer one was accepted meanwhile, that stays the latest, and the child's file is deleted. The new name is
+        durable only after a sync of the directory, which `remove` and `WriteAheadLog.compact` do first. It checks the
+        header and the length, but not the body. Raises SnapshotError as `latest` does.
         """
         written = _written_name(index, term)
         if written in self._disk.names():
@@ -145,25 +144,25 @@ class SnapshotStore(SnapshotFiles):
         return info
 
     def superseded(self, log_base_index: int = 0) -> list[tuple[int, int]]:
-        """(index, term) of those older than the newest two. They are not read any more, and may be removed.
+        """Returns (index, term) of the snapshots that may be removed: all but the newest two.
 
-        If the log is not compacted now, give its `log_base_index`. Then the oldest one that it continues stays, since
-        `log replay` starts there.
+        If the log is not being compacted, pass its `log_base_index`. Then the oldest snapshot that the log continues is
+        kept too, since `log replay` starts there.
         """
         accepted = self._accepted()
         beginning = next((one for one in accepted if 0 < log_base_index <= one[0]), None)
         return [one for one in accepted[:-_KEPT] if one != beginning]
 
     def remove(self, snapshots: list[tuple[int, int]]) -> None:
-        """Removes those of these, which are superseded, that are still there: it may have been asked for twice.
+        """Deletes superseded snapshots. It skips those that are already gone, since a request may be repeated.
 
-        From any thread, but one at a time; blocks as long as the file system does.
+        It blocks. Any thread may call it, but only one at a time.
         """
         held = set(self.indexes())
         found = [snapshot for snapshot in snapshots if snapshot in held]
         if not found:
             return
-        # The newer ones may have got their names just now, and a loss of power must not leave the node without any.
+        # First make the names of the newer snapshots durable, so that a loss of power cannot leave the node with none.
         self._disk.sync_directory()
         for index, term in found:
             self._disk.remove(snapshot_name(index, term))
@@ -171,18 +170,18 @@ class SnapshotStore(SnapshotFiles):
         self._disk.sync_directory()
 
     def adopt(self, index: int, term: int) -> SnapshotInfo:
-        """`accept`, and what is superseded by it goes at once."""
+        """Accepts a snapshot, and removes the superseded ones at once."""
         info = self.accept(index, term)
         self.remove(self.superseded())
         return info
 
     def _accepted(self) -> list[tuple[int, int]]:
-        """Without one from a peer that has just been put in place."""
+        """Returns (index, term) of the snapshots up to the latest accepted one. A peer's newer one may be on disk."""
         latest = self._latest
         return [] if latest is None else [held for held in self.indexes() if held <= (latest.index, latest.term)]
 
     def read_chunk(self, info: SnapshotInfo, offset: int, size_bytes: int) -> bytes:
-        """Part of the body, for a peer; short only at its end. NotHeldError where the snapshot has been removed."""
+        """Reads a part of the body for a peer. Raises NotHeldError if the snapshot is superseded."""
         assert 0 <= offset <= info.size_bytes
         assert size_bytes > 0
         if (info.index, info.term) not in self._accepted()[-_KEPT:]:
@@ -209,10 +208,9 @@ class SnapshotStore(SnapshotFiles):
         discard(self._disk, _INCOMING_NAME)
 
     def load_incoming(self, info: SnapshotInfo) -> bytes:
-        """The body of the incoming file, which is whole.
+        """Returns the body of a fully received snapshot. If its digest is wrong, drops it and raises SnapshotError.
 
-        O(bytes), and from any thread, as long as nothing else is done with the incoming file. SnapshotError: the body
-        does not have the digest announced; it is dropped.
+        O(bytes). Any thread may call it, as long as nothing else uses the incoming file.
         """
         body = self._disk.read(_INCOMING_NAME, self._body_offset(info))
         if body_digest(body) != info.digest:
@@ -223,7 +221,7 @@ class SnapshotStore(SnapshotFiles):
         return body
 
     def place_incoming(self, info: SnapshotInfo) -> None:
-        """Makes the incoming file durable under its name; to be accepted then. From any thread, as `load_incoming`."""
+        """Gives the incoming file its final name, durably. Call `accept` next. Any thread may call it."""
         self._disk.sync(_INCOMING_NAME)
         self._disk.rename(_INCOMING_NAME, snapshot_name(info.index, info.term))
         self._disk.sync_directory()
@@ -239,10 +237,13 @@ def _recent_name(index: int, term: int) -> str:
 
 
 def _written_name(index: int, term: int) -> str:
-    """Of a whole snapshot that waits to be accepted."""
+    """Returns the file name of a complete snapshot that is not accepted yet."""
     return f"{snapshot_name(index, term)}.written.tmp"
 
 
 def _temporary_name(index: int, term: int, process_id: int) -> str:
-    """The process id keeps a child that outlived its killed parent apart from the next node's child."""
+    """Returns the file name of a snapshot that is being written.
+
+    It has the process id, so that the child of a killed node does not collide with that of the restarted node.
+    """
     return f"{snapshot_name(index, term)}.{process_id}.tmp"

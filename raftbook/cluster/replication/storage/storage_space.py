@@ -1,15 +1,15 @@
-"""How much space a node has on its disk, and how it keeps its reserve. member/free_space.py says what follows from it.
+"""Measures a node's free disk space, and refills its reserve. member/free_space.py acts on the figures.
 
 Two sizes, both from `storage_reserve_bytes` of the configuration:
 
-- the *margin*: with less than this free on its file system a node is full. It refuses submissions (`storage_full`), its
-  leader sends it no more entries, and as a leader it hands over. Reads go on, and it keeps its vote.
-- the *reserve file*, as large as the margin but 64 MiB at the most (disk.py): what the node goes on writing all the
-  same (terms, votes, what was on its way) takes its space from there when the file system has none left at all.
+- the *margin*: with less free space than this, a node counts as full. It refuses submissions (`storage_full`), gets no
+  more entries, and transfers leadership if it leads. It still serves reads, and keeps its vote.
+- the *reserve file* (disk.py), as large as the margin but at most 64 MiB. It provides space for unavoidable writes
+  (terms, votes, entries in flight) when the file system has none left.
 
-The margin keeps the file system from filling up by the node's own doing; the reserve is for what others fill. Once it
-was broken into, a node is full until it has been taken back, whatever the file system says is free: that may be a quota
-away from the truth.
+The margin keeps the node from filling the disk itself. The reserve helps when other programs fill it. After a node has
+used its reserve, it counts as full until the reserve is refilled. The reported free space is not enough for that
+decision, since it may ignore a quota.
 """
 
 from __future__ import annotations
@@ -21,30 +21,30 @@ from raftbook.cluster.replication.storage.disk import RESERVE_STEP_BYTES, Disk
 DEFAULT_MARGIN_BYTES: Final = 256 * 1024 * 1024
 MAX_RESERVE_FILE_BYTES: Final = 64 * 1024 * 1024
 _STEPS_IN_MARGIN: Final = 64
-"""How often the disk is measured while the log fills what the margin is."""
+"""The disk is measured this many times while the log grows by the size of the margin."""
 
 
 class StorageFigures(NamedTuple):
-    """What is free on the file system, and what the reserve file holds of it besides."""
+    """The free space of the file system, and the size of the reserve file."""
 
     free_bytes: int
     reserve_bytes: int
 
 
 def reserve_file_bytes(margin_bytes: int) -> int:
-    """How large the reserve file is meant to be."""
+    """Returns the target size of the reserve file."""
     return min(margin_bytes, MAX_RESERVE_FILE_BYTES)
 
 
 def keep_reserve(disk: Disk, margin_bytes: int) -> StorageFigures:
-    """Take the reserve back as far as half of what is free allows, then measure. Blocks; a few µs as a rule.
+    """Refills the reserve with at most half of the free space, and returns the figures. Blocks, usually for a few µs.
 
-    StorageError: the disk refuses for another reason than being full.
+    Raises StorageError if the disk fails for another reason than being full.
     """
     wanted_bytes = reserve_file_bytes(margin_bytes)
     held_bytes = disk.reserve_bytes()
     if held_bytes < wanted_bytes:
-        # Half, so that others on the same file system can still move; in steps, so that it is not tried all the time.
+        # Leave half for other programs. Grow by at least one step, so that this is not tried at every call.
         affordable_bytes = min(wanted_bytes, held_bytes + disk.free_bytes() // 2)
         if affordable_bytes == wanted_bytes or affordable_bytes >= held_bytes + RESERVE_STEP_BYTES:
             disk.reserve(affordable_bytes)
@@ -52,14 +52,14 @@ def keep_reserve(disk: Disk, margin_bytes: int) -> StorageFigures:
 
 
 class DiskWatch:
-    """When a node measures its disk: when it is asked to, and after a write that may have changed something.
+    """Decides when to measure the disk: on request, and after writes that may have changed the figures.
 
-    Belongs to whoever writes the log at the moment; any thread may set `is_due`.
+    Only the thread that currently writes the log may use it, but any thread may set `is_due`.
     """
 
     def __init__(self, disk: Disk, margin_bytes: int) -> None:
         self.is_due = True
-        """Measure after the next write, whatever it was."""
+        """Set it to force a measurement after the next write."""
         self._disk = disk
         self._margin_bytes = margin_bytes
         self._step_bytes = margin_bytes // _STEPS_IN_MARGIN
@@ -67,13 +67,13 @@ class DiskWatch:
         self._reserve_bytes = 0
 
     def measure(self, log_bytes: int) -> StorageFigures:
-        """What there is now that the log has `log_bytes`. See `keep_reserve`."""
+        """Runs `keep_reserve`, and remembers the log's size at this measurement."""
         self.is_due = False
         figures = keep_reserve(self._disk, self._margin_bytes)
         self._log_bytes, self._reserve_bytes = log_bytes, figures.reserve_bytes
         return figures
 
     def is_outdated(self, log_bytes: int) -> bool:
-        """After a write: whether the log has grown by a good part of the margin, or the reserve was needed. No I/O."""
+        """Whether to measure again: on request, or because the log's size or the reserve has changed. No I/O."""
         grown_bytes = abs(log_bytes - self._log_bytes)
         return self.is_due or grown_bytes >= self._step_bytes or self._disk.reserve_bytes() != self._reserve_bytes

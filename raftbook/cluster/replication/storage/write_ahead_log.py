@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The node's part of the ordered log, its term and its vote, on disk.
+"""The write-ahead log: a node's Raft entries, term and vote on disk.
 
 The log is a chain of records (log_records.py has their bytes) in segments `log-<number>`:
 
@@ -12,20 +12,20 @@ The log is a chain of records (log_records.py has their bytes) in segments `log-
 | COMPACT | before segments that a snapshot covers are removed |
 | zeros | at the end of the last segment, while batches are small; see `write_zeros` |
 
-The header of a segment holds the whole state before it, so the segments before it can go at any time. With
-`starts_anew` it also stands for their entries: they are repeated in it, and what came before is void.
+A segment's header holds the whole LogState before it, so it can be read without the earlier segments. A segment with
+`starts_anew` also repeats their entries, and so replaces them.
 
-**Recovery** reads the segments in order. The state in each header must be the one that the records before it
-add up to, and the chain of checksums must run through. Then:
+**Recovery** reads the segments in order. The state in each header must equal the result of the records before it, and
+the chain of checksums must be unbroken. Then:
 
 - a broken record in the last segment is where a crash tore the tail, or zeros begin; the log is cut there ...
 - ... unless a whole record after it says that the place was durable: DamagedLogError;
 - anything broken in an earlier segment, or in a header, is damage, since both were synced before they were relied on;
 - missing segments are no damage if a COMPACT or RESET that follows covers all they held.
 
-Two things look like a torn tail though they are damage, since nothing whole is left that says otherwise: the last
-segment's end is cut off by someone, or the very last batch is damaged and no MARK follows it. The MARK can be lost with
-the power, and `write_unmarked` leaves it out until `mark` is called.
+Two kinds of damage look like a torn tail, since no intact record contradicts them: someone has cut off the end of the
+last segment, or the very last batch is damaged and no MARK follows it. A loss of power can lose that MARK, and
+`write_unmarked` omits it until `mark` is called.
 
 **Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
 `reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,
@@ -76,7 +76,7 @@ _REWRITE_SLACK_SEGMENTS: Final = 4
 
 
 class Batch(NamedTuple):
-    """Records under way to the disk; `position` is the log's position once they are there."""
+    """Records that are written with one sync. `position` becomes the log's `durable_position` afterwards."""
 
     records: list[Record]
     position: int
@@ -84,16 +84,19 @@ class Batch(NamedTuple):
 
 
 class WriteAheadLog:
-    """See the module's docstring. Make one with `open`."""
+    """Collects records in memory, and writes them to disk in batches. Create it with `open`.
+
+    `position` counts the records added since it was opened, and `durable_position` those of them that are synced.
+    """
 
     def __init__(self, disk: Disk, identity: Identity, image: LogImage, segment_size_bytes: int) -> None:
         self.position = 0
         self.durable_position = 0
         self.durable_index = image.state.last_index
         self.commit_index = image.state.commit_index
-        """The owner raises it. It goes to the disk with the next batch, but causes none: see `record_commit`."""
+        """The commit index, which the owner raises. It is written with the next batch, or after `record_commit`."""
         self.waiting_bytes = 0
-        """How large the next batch is so far."""
+        """The size of the records that wait for the next batch."""
         self.lacks_mark = False
         """No record says yet that the last batch is durable. The worker side sets it."""
         self._disk = disk
@@ -114,13 +117,13 @@ class WriteAheadLog:
     def open(
         cls, disk: Disk, identity: Identity, *, segment_size_bytes: int = SEGMENT_SIZE_BYTES
     ) -> tuple[WriteAheadLog, RecoveredLog]:
-        """The log in this folder, or a new one where there is none. The caller holds the folder's lock.
+        """Recovers the log in this folder, or creates a new one. The caller must hold the folder's lock.
 
-        Cuts a torn tail, and makes durable what is left, since a process that was killed may have left bytes that are
-        readable and no more. O(bytes of the log); memory for one segment beside the entries.
+        It cuts off a torn tail and syncs the rest, since a killed process may have left bytes that are readable but not
+        durable. O(bytes of the log). It needs memory for the entries plus one segment.
 
-        DamagedLogError: bytes that were once durable are wrong. DataFolderError: another node's or cluster's log,
-        or another version's. StorageError: the disk refuses.
+        Raises DamagedLogError for corruption, DataFolderError for the log of another node, cluster or format version,
+        and StorageError if a disk operation fails.
         """
         discard(disk, TEMPORARY_NAME)
         found = inspect(disk, identity)
@@ -139,8 +142,8 @@ class WriteAheadLog:
                 disk.remove(name)
             name = segment_name(image.number)
             if not image.is_vouched_for:
-                # A process died between a write and the end of its sync. Had the sync failed, the system may keep in
-                # its memory, and show here, what never gets to the disk: a sync of the same file would not say so.
+                # The last process died between a write and the end of its sync. If that sync failed, the page cache may
+                # show bytes that will never reach the disk, and another sync would not report it. So copy them.
                 rewrite_segment(disk, image)
             elif disk.size(name) != image.size_bytes:
                 disk.truncate(name, image.size_bytes)
@@ -151,8 +154,8 @@ class WriteAheadLog:
             try:
                 write_records(disk, image, [Record(RecordKind.MARK)])
             except StorageFullError:
-                # So full that not even the reserve helps. What the log holds can be read all the same, and the next
-                # record will say what a mark would have said.
+                # Even the reserve is used up. The log is still readable, and the next record will carry the same
+                # `synced` as this MARK.
                 image.size_bytes, image.crc = mark
         return cls(disk, identity, image, segment_size_bytes), RecoveredLog.of(image.state, entries)
 
@@ -169,38 +172,38 @@ class WriteAheadLog:
         return self._image.total_bytes()
 
     def append(self, index: int, term: int, command: bytes) -> None:
-        """The next entry: `index` is the last one's plus 1, `term` no lower than the last one's. O(1)."""
+        """Queues an entry. `index` must follow the last entry's, and `term` must not be lower than its term. O(1)."""
         self._add(Record(RecordKind.ENTRY, index, term, command))
 
     def truncate_from(self, index: int) -> None:
-        """Entries from `index` on are gone, `durable_index` falls at once."""
+        """Queues the removal of the entries from `index` on, and lowers `durable_index` at once."""
         self._add(Record(RecordKind.TRUNCATE, index))
         self.durable_index = min(self.durable_index, index - 1)
         self._under_way_index = min(self._under_way_index, index - 1)
         self.commit_index = min(self.commit_index, index - 1)
 
     def record_vote(self, term: int, voted_for: str | None) -> None:
-        """The node's term and whom it voted for in it. The term never falls, and within it a vote stays."""
+        """Queues the node's term and vote. The term must never fall, and a vote must not change within a term."""
         self._add(Record(RecordKind.VOTE, 0, term, encode_vote(voted_for)))
 
     def record_voter(self, voter: bool) -> None:
-        """Whether the node takes part in elections."""
+        """Queues a record of whether the node may take part in elections."""
         self._add(Record(RecordKind.VOTER, 0, 0, b"\x01" if voter else b"\x00"))
 
     def record_commit(self) -> None:
-        """Write `commit_index` if it has risen, also if nothing else waits."""
+        """Queues `commit_index` if it has risen, even if no other record is waiting."""
         if self.commit_index > self._state.commit_index:
             self._add(Record(RecordKind.MARK, self.commit_index))
 
     def bind(self, binding: bytes) -> None:
-        """The node belongs to this cluster (binding.py)."""
+        """Queues the node's binding to a cluster (binding.py)."""
         self._add(Record(RecordKind.MARK, 0, 0, binding))
 
     def reset(self, base_index: int, base_term: int) -> None:
-        """The log starts anew after a snapshot from a peer, which is durable already.
+        """Empties the log, which then continues after a peer's snapshot. That snapshot must already be durable.
 
-        Until the record is, a crash brings the old log back: a log that ends before the newest snapshot, or
-        contradicts it, is to be reset again.
+        A crash before this record is synced brings the old log back. So at a start, a log that ends before the newest
+        snapshot, or contradicts it, must be reset again.
         """
         self._add(Record(RecordKind.RESET, base_index, base_term))
         self.commit_index = self._state.commit_index
@@ -209,21 +212,21 @@ class WriteAheadLog:
 
     @property
     def is_writing(self) -> bool:
-        """A batch is under way to the disk."""
+        """Whether a batch has been taken, but not yet marked durable."""
         return self._under_way is not None
 
     @property
     def next_batch_is_simple(self) -> bool:
-        """One write and one sync will do: it begins no segment and removes none. Ask only while the worker is idle."""
+        """Whether the next batch creates and removes no segment. Ask only while the worker is idle."""
         return self._image.size_bytes < self._segment_size_bytes and self._reset_position <= self.durable_position
 
     @property
     def lacks_zeros(self) -> bool:
-        """The next batch would make the current segment longer. Ask only while the worker is idle."""
+        """Whether the current segment has room, but no preallocated zeros left. Ask only while the worker is idle."""
         return self._image.zeros_end <= self._image.size_bytes < self._segment_size_bytes
 
     def take_batch(self) -> Batch | None:
-        """All that waits, or None. The batch before must have been marked durable."""
+        """Returns all queued records as a batch, or None. The previous batch must have been marked durable."""
         assert self._under_way is None, "a batch is under way already"
         if not self._waiting:
             return None
@@ -235,11 +238,11 @@ class WriteAheadLog:
         return self._under_way
 
     def mark_durable(self, batch: Batch) -> None:
-        """`write_batch` or `write_unmarked` has returned."""
+        """Advances the durable position and index. Call it after `write_batch` or `write_unmarked` has returned."""
         assert batch is self._under_way, "this batch is not under way"
         self._under_way = None
         self.durable_position = batch.position
-        # Lowered by each truncation since the batch was taken: what is left of its entries in today's log.
+        # `_under_way_index` leaves out the batch's entries that were truncated during the write.
         self.durable_index = max(self.durable_index, self._under_way_index)
 
     def _add(self, record: Record) -> None:
@@ -261,7 +264,7 @@ class WriteAheadLog:
         self.mark()
 
     def write_unmarked(self, batch: Batch) -> None:
-        """As `write_batch`, without the MARK. The next batch says the same. If none comes soon, call `mark`."""
+        """Like `write_batch`, but omits the MARK, whose job the next batch does. If none comes soon, call `mark`."""
         self._begin_work()
         image = self._image
         if image.size_bytes >= self._segment_size_bytes:
@@ -280,7 +283,7 @@ class WriteAheadLog:
             self._working = False
 
     def write_zeros(self, size_bytes: int) -> None:
-        """Puts durable zeros after the records, unless some are left or the disk has no room for them.
+        """Preallocates and syncs zeros after the records, unless some are left or the disk is full.
 
         A sync of records that replace zeros is faster, since the file's length and blocks stay the same. The zeros
         never reach beyond the size at which the next segment begins. So no segment but the last has any.
@@ -301,7 +304,7 @@ class WriteAheadLog:
         self._working = False
 
     def finish(self) -> None:
-        """Before the process ends: writes the MARK, and gives the room of the zeros back."""
+        """Writes the last MARK, and cuts off the preallocated zeros. Call it before the process ends."""
         self.mark()
         image = self._image
         if image.zeros_end > image.size_bytes:
@@ -311,16 +314,16 @@ class WriteAheadLog:
     def compact(self, index: int) -> None:
         """Forgets the entries up to `index`, or up to `durable_index` if that is less.
 
-        A snapshot covers them. Its bytes are durable, but its name need not be yet.
-        Removes the segments that hold nothing else. The entries of those that stay are not recovered any more.
+        A snapshot must cover them. Its bytes must be durable, but its name need not be yet. Segments that hold only
+        such entries are deleted. In the other segments, recovery skips them.
         """
         index = min(index, self.durable_index)
         state = self._image.state
-        # Until a reset is durable, `durable_index` speaks of a log that is not on disk yet; it compacts all by itself.
+        # During a reset, `durable_index` refers to a log that is not on disk yet. The reset itself compacts everything.
         if index <= state.base_index or self.durable_position < self._reset_position:
             return
         self._begin_work()
-        # The snapshot that covers them may have got its name just now.
+        # First make the name of the covering snapshot durable.
         self._disk.sync_directory()
         write_records(self._disk, self._image, [Record(RecordKind.COMPACT, index, state.term_at(index))])
         self._sync()
@@ -350,7 +353,7 @@ class WriteAheadLog:
         below twice what it holds plus a few segments, and the cost of rewriting is O(1) per byte written.
         """
         disk, image = self._disk, self._image
-        # The mark after the last batch; in a segment that is not the last nothing may be torn.
+        # Sync the last MARK, since only the newest segment may have a torn tail.
         disk.sync(segment_name(image.number))
         bound = _REWRITE_FACTOR * self._rewritten_bytes + _REWRITE_SLACK_SEGMENTS * self._segment_size_bytes
         rewrite = image.truncated and image.total_bytes() > bound
