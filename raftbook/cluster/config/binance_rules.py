@@ -55,13 +55,13 @@ class Filter(Struct, frozen=True, omit_defaults=True, rename="camel"):
                 raise ValueError(f"{self.filter_type[:40]} has the number {value}, which is out of range")
 
     def to_json(self) -> dict[str, Any]:
-        """As Binance lists it. No number has an exponent."""
+        """Returns the filter as Binance lists it, with decimals as strings without exponents."""
         fields: dict[str, Any] = msgspec.to_builtins(self, builtin_types=[Decimal])
         return {name: f"{value:f}" if isinstance(value, Decimal) else value for name, value in fields.items()}
 
 
 class SymbolRules(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """An entry of `symbols`. What it does not mention is allowed."""
+    """The trading rules of one symbol in `exchangeInfo`. A feature that the JSON does not mention is allowed."""
 
     symbol: str
     base_asset: str
@@ -99,9 +99,9 @@ class Rules(Struct, frozen=True, omit_defaults=True, rename="camel"):
 
 
 def parse_rules(text: str) -> Rules:
-    """Raises a MsgspecError that says what is wrong."""
+    """Parses the JSON of `exchangeInfo`. Raises a MsgspecError that says what is wrong."""
     return msgspec.json.decode(text, type=Rules)
 
 
 cached_rules: Final = lru_cache(maxsize=4)(parse_rules)
-"""For the text of a configuration, which each request needs."""
+"""`parse_rules` with a cache, since every request needs the configured rules."""

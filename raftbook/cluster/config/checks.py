@@ -1,4 +1,4 @@
-"""What has to hold between the keys of a configuration: each check raises ConfigError with the place and the cure."""
+"""Checks the rules that span several keys of a configuration. Each ConfigError names the place and the fix."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ TLS_FILES: Final = {"ca_file": "certs/ca.pem", "certificate_file": "certs/{id}.p
 PATH_KEYS: Final = (*TLS_FILES, "ca_key_file", "hmac_master_file")
 
 MAX_NODES: Final = 9
-"""Each node more is one more disk and link to wait for; nine survive the loss of any four."""
+"""The most founders. Each adds a disk and a link to wait for, and nine survive the loss of any four."""
 
 
 def check_limits(limits: LimitsConfig, table: Table) -> None:
-    # A request that could never be taken whole would be told to try again for ever, and one that is larger than what
-    # is kept would find its first reports forgotten.
+    # The largest request must fit the other limits. Otherwise it would be told to retry for ever, or its first reports
+    # would be forgotten before it ends.
     for smaller, larger in (
         ("max_commands_per_request", "reports_kept"),
         ("max_commands_per_request", "account_max_items"),
@@ -163,7 +163,7 @@ def check_listen_host(node: NodeConfig, security: SecurityConfig, where: str) ->
 
 
 def _check_protected(host: str, security: SecurityConfig, where: str, on_loopback: str) -> None:
-    """For a host that other machines can reach."""
+    """Raises ConfigError unless TLS and keys are on. Call it for a host that other machines can reach."""
     if not (security.has_tls and security.require_keys):
         files = "ca_file, certificate_file and key_file (created by `raftbook certs init` and `raftbook certs node ID`)"
         conditions = ((files, security.has_tls), ("require_keys = true", security.require_keys))
@@ -175,7 +175,7 @@ def _check_protected(host: str, security: SecurityConfig, where: str, on_loopbac
 
 
 def _checked_address(text: str, security: SecurityConfig, where: str) -> Address:
-    """`text` as an address in a form in which equal ones compare equal."""
+    """Validates HOST:PORT, and returns it normalized, so that two spellings of one address compare equal."""
     try:
         address = parse_address(text)
     except ConfigError as error:
@@ -214,9 +214,9 @@ def check_account_limits(tables: Sequence[tuple[Command, Table]]) -> None:
 
 
 def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
-    """Executes the founding commands in an exchange of its own, and reports what it refuses."""
+    """Runs the founding commands in a scratch exchange, and raises ConfigError for the first that is refused."""
     commands = tuple(command for command, _ in founding)
-    # At the end of time: when the cluster begins, a `not_after` may have passed.
+    # Use the latest possible time, since a `not_after` may have passed by the time the cluster starts.
     entry = Entry(MAX_INTEGER, (Run("configuration", 1, commands),))
     executions = Exchange(feature_level=NEWEST_LEVEL).apply(1, entry)
     assets: set[str] = set()
@@ -269,7 +269,10 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
 
 
 def limits_other_than_configured(config: Config, exchange: Exchange) -> list[str]:
-    """Whose `[[account_limits]]` differ from the limits that the exchange has. An unfinished upgrade has none yet."""
+    """Returns the accounts, or "the venue", whose `[[account_limits]]` differ from the exchange's limits.
+
+    The list is empty during an unfinished upgrade, when the exchange has no limits yet.
+    """
     venue = exchange.venue_limits
     if venue.max_open_orders is None or venue.allowance is None:
         return []
@@ -282,7 +285,7 @@ def limits_other_than_configured(config: Config, exchange: Exchange) -> list[str
 
 
 def check_founding_admin(config: Config, node_id: str) -> None:
-    """Before a founder starts: where keys are required, somebody must have one with which to make the others."""
+    """Raises ConfigError if a founder requires keys, but no admin key is configured with which to create them."""
     founds = not config.node(node_id).joins and config.cluster.id is None
     if founds and config.security.require_keys and not any(key.role is Role.ADMIN for key in config.keys):
         raise ConfigError(

@@ -121,7 +121,7 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
         return [parse_address(text).host for text in (self.api_address, self.fix_address) if text is not None]
 
     def to_command(self) -> AddNode:
-        """The node as a founder of its cluster, with a vote."""
+        """Returns the command that adds this node to the cluster as a voter."""
         return AddNode(self.id, self.peer_address, self.api_address, is_voter=True)
 
 
@@ -412,11 +412,11 @@ class Config(Struct, frozen=True, kw_only=True):
 
     @property
     def founding_commands(self) -> tuple[Command, ...]:
-        """What the log of a new cluster begins with, after its nodes."""
+        """The commands with which the log of a new cluster begins, after those that add its nodes."""
         return self.founding_commands_at(time.time_ns())
 
     def founding_commands_at(self, now_ns: int) -> tuple[Command, ...]:
-        """The schedules get the offsets of their time zones from `now_ns` on."""
+        """Returns the founding commands. The schedules get the offsets of their time zones from `now_ns` on."""
         schedules = [with_offsets(one, now_ns) for one in self.schedules]
         return (*self.assets, *self.instruments, *self.questions, *schedules, *self.deposits, *self.keys)
 
@@ -432,12 +432,12 @@ class Config(Struct, frozen=True, kw_only=True):
 
     @property
     def key_requests_per_s(self) -> int:
-        """0 means no limit."""
+        """The rate limit per key, with its default applied. 0 means no limit."""
         return self._limit(self.limits.key_requests_per_s, DEFAULT_KEY_REQUESTS_PER_S)
 
     @property
     def address_requests_per_s(self) -> int:
-        """0 means no limit."""
+        """The rate limit per client address, with its default applied. 0 means no limit."""
         return self._limit(self.limits.address_requests_per_s, DEFAULT_ADDRESS_REQUESTS_PER_S)
 
     def _limit(self, configured: int | None, default: int) -> int:

@@ -1,4 +1,4 @@
-"""The file that every node of a cluster reads: TOML, and variables that win over it.
+"""Reads and writes a cluster's configuration: a TOML file, whose keys environment variables can override.
 
     config = load_config("local-3", os.environ)        # a path, or the name of a configuration that is shipped
     config.node("n1").api_address
@@ -52,7 +52,7 @@ _OPS: Final = {
     "keys": "create_key",
     "account_limits": "set_account_limits",
 }
-"""Lists of tables that become commands: the `op` of each in JSON, which has the same fields."""
+"""For each array of tables that becomes commands, the `op` of the JSON command with the same fields."""
 FOUNDING: Final = ("assets", "instruments", "questions", "schedules", "deposits", "keys", "account_limits")
 """The lists of tables that only a new cluster uses."""
 
@@ -153,7 +153,7 @@ def _given(table: Struct | Command) -> dict[str, object]:
 
 
 def with_paths_in(folder: Path, security: SecurityConfig, table: Table) -> SecurityConfig:
-    """`security` with its paths as the process needs them: relative to `folder`, unless variables gave them."""
+    """Returns `security` with its paths resolved against `folder`. Paths from environment variables are unchanged."""
     given = {key: getattr(security, key) for key in PATH_KEYS if key not in table.variables}
     return msgspec.structs.replace(
         security, **{key: str(folder / path) for key, path in given.items() if path is not None}
@@ -175,12 +175,12 @@ def read_text(source: Path | Traversable, file: str) -> str:
 
 
 def shipped_configs() -> dict[str, Traversable]:
-    """Name -> file. They lie inside the installed package, and beside it in a source checkout."""
+    """Returns the built-in configurations by name. They are in the installed package, or beside it in a checkout."""
     return _toml_files(_shipped_folder())
 
 
 def shipped_shard_maps() -> dict[str, Traversable]:
-    """Name -> file, as above; raftbook/serving/sharding reads them."""
+    """Returns the built-in shard maps by name, for raftbook/serving/sharding."""
     return _toml_files(_shipped_folder() / "shards")
 
 

@@ -1,4 +1,4 @@
-"""What a configuration means for a member of the cluster."""
+"""Converts a cluster's configuration into the settings of a `Member`."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 STOP_SNAPSHOT_LOG_BYTES: Final = 8 * 1024 * 1024
-"""A start executes this much of the log in about half a second. For less, a snapshot would only delay the stop."""
+"""The growth of the log from which a stopping node writes a snapshot. A start replays this much in about half a second,
+so for less, a snapshot would only delay the stop.
+"""
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
-"""A node executes an entry without a pause. A full one takes about 10 ms in the build that made it.
+"""The most commands per entry. A node executes an entry without a pause, and a full one takes about 10 ms.
 
-A plain follower of a compiled leader gets the larger entries, and needs several times as long for each.
+An uncompiled follower of a compiled leader gets the larger entries, and needs several times as long for each.
 """
 
 
@@ -34,7 +36,7 @@ def member_settings(config: Config) -> MemberSettings:
     return MemberSettings(
         raft=RaftSettings(
             **msgspec.structs.asdict(config.raft),
-            # Not more: an entry goes whole, and a message that holds it must stay below the transport's bound.
+            # An entry is never split, so it must fit. A higher limit could exceed the transport's message size.
             append_limit_bytes=max(1024 * 1024, limits.max_entry_bytes),
         ),
         intake=IntakeLimits(

@@ -31,7 +31,7 @@ def schedule_in_file(text: str, file: str) -> Json:
 
 
 def _schedule_of(table: Table, symbol: str) -> SetSchedule:
-    """The command of a table that has only KEYS. It has no offsets yet. Raises ConfigError."""
+    """Converts a table to a SetSchedule, still without offsets. Raises ConfigError, also for a key not in KEYS."""
     for key in table.values:
         if key not in KEYS:
             raise ConfigError(f"{table.where(key)}: there is no such key; {nearest(key, KEYS)}")
@@ -46,7 +46,7 @@ def _schedule_of(table: Table, symbol: str) -> SetSchedule:
 
 
 def end_time_in(table: Table) -> Json:
-    """The table's `end_time` in nanoseconds, as a field. It is empty if the table has no time."""
+    """Returns {"end_time": nanoseconds} for the table's `end_time`, or {} if it has none."""
     if not isinstance(given := table.values.get("end_time"), date | str | int):
         return {}
     try:
@@ -59,7 +59,7 @@ def end_time_in(table: Table) -> Json:
 
 
 def schedules_of(tables: Iterable[Table], instruments: Sequence[str]) -> tuple[SetSchedule, ...]:
-    """A command for each symbol. An `end_time` may have passed, since a node reads its file at every start."""
+    """Returns a SetSchedule for each symbol. A past `end_time` is allowed, since the file is read at every start."""
     found: dict[str, SetSchedule] = {}
     for table in tables:
         values = dict(table.values)

@@ -12,7 +12,7 @@ from raftbook.cluster.replication.network.settings import ALLOW_WEAKER_NODES, RE
 from raftbook.security.hmac_secrets import read_master
 
 DURABILITY: Final = "[cluster] durability"
-"""It counts only for voters, since no order waits for the disk of an observer."""
+"""This setting is compared only among voters, since no order waits for an observer's disk."""
 
 
 def shared_settings(config: Config) -> dict[str, str]:
@@ -43,7 +43,7 @@ def shared_settings(config: Config) -> dict[str, str]:
 
 
 def _fingerprint(master_file: str | None) -> str:
-    """Tells master secrets apart without showing them."""
+    """Returns a short fingerprint of the master secret, so that nodes can compare it without revealing it."""
     if master_file is None:
         return "missing"
     return f"secret {hmac.digest(read_master(Path(master_file)), b'fingerprint', 'sha256').hex()[:8]}"

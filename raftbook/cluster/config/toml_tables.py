@@ -1,6 +1,6 @@
-"""TOML tables and environment variables into msgspec structs, with errors that say where and what to write.
+"""Converts TOML tables and environment variables into msgspec structs. Errors name the place and the fix.
 
-Knows nothing of what the tables mean: a field's type, its bounds and an example of it stand at the field itself.
+It knows no particular table: each field declares its own type, bounds and example.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ StructT = TypeVar("StructT", bound=Struct)
 
 
 class Table(NamedTuple):
-    """One table of a file, with the variables that win over its keys."""
+    """One table of a file, with the environment variables that override its keys."""
 
     file: str
     header: str
@@ -30,7 +30,7 @@ class Table(NamedTuple):
     """Key -> name of the variable that set it."""
 
     def where(self, key: str) -> str:
-        """The place that an error about `key` names."""
+        """Returns the source of `key` for an error message: its variable, or its file and table."""
         return f"variable {self.variables[key]}" if key in self.variables else f"{self.file}: {self.header} {key}"
 
 
@@ -83,7 +83,7 @@ def variable_name(table: str, key: str) -> str:
 
 
 def nearest(word: str, known: Sequence[str]) -> str:
-    """What to do about an unknown `word`."""
+    """Returns a hint for an unknown `word`: the closest known name, or else a list of all."""
     matches = difflib.get_close_matches(word, known, n=1, cutoff=0.5)
     return f"did you mean {matches[0]}?" if matches else f"known names: {', '.join(known)}"
 
@@ -131,7 +131,7 @@ def _convert(table: Table, struct: type[StructT]) -> StructT:
 
 
 def _is_list(hint: object) -> bool:
-    """In a variable its items stand between commas."""
+    """Whether the type is a tuple, whose items an environment variable separates with commas."""
     return _is_list(get_args(hint)[0]) if get_origin(hint) is Annotated else get_origin(hint) is tuple
 
 

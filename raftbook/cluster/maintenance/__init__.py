@@ -1,1 +1,1 @@
-"""What an operator does with a node: join, rebuild, recover and restore."""
+"""The maintenance operations on a node: join, rebuild, recover and restore."""

@@ -72,7 +72,7 @@ def ask_members(
 
 
 class Progress(NamedTuple):
-    """How far the log is committed, by the nodes in `asked`. `doubt` says why the cluster may be further."""
+    """The highest commit index that the nodes in `asked` reported. `doubt` says why the real one may be higher."""
 
     commit_index: int
     asked: tuple[str, ...]
@@ -80,9 +80,10 @@ class Progress(NamedTuple):
 
 
 def ask_for_progress(config: Config, node_id: str, node: StoredNode) -> Progress:
-    """Asks the other nodes of the cluster of `node` how far the log is.
+    """Asks the other nodes of `node`'s cluster for their commit indexes.
 
-    A committed entry is on a majority of the voters. So the answer counts if, with `node`, a majority has given it.
+    A committed entry is on a majority of the voters. So the result has no `doubt` if the nodes that answer form a
+    majority together with `node`.
     """
     with closing(ReadOnlyDisk(node.folder, NODES_NAME.__eq__)) as disk:
         table = KeptNodes.read(disk).nodes

@@ -1,4 +1,4 @@
-"""What a cluster tells a machine that is to join it, and the certificate that it makes for the new node."""
+"""Creates the invitation and the certificate for a node that joins the cluster."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from raftbook.security.certificates import Issued
 
 MOST_HOSTS: Final = 8
-"""How many further hosts a joining node can ask for."""
+"""The most extra host names that a joining node may have in its certificate."""
 
 
 class Invitation(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
-    """What a machine needs to join the cluster.
+    """The data that a machine needs to join the cluster.
 
     `configuration` (TOML) is for the new node, which adds its own addresses. `node_id` is free. `ca_certificate` (PEM)
     is None without TLS. `signs_certificates` is true if the answering node can sign the certificate of the new one.
@@ -50,13 +50,13 @@ def invitation(config: Config, nodes: KnownNodes) -> Invitation:
 
 
 def _free_id(nodes: KnownNodes) -> str:
-    """n4 after n1 to n3, whether those still belong to the cluster or not."""
+    """Returns the next unused node id, such as n4 after n1 to n3. Removed nodes count as used."""
     numbers = [int(found[1]) for node_id in nodes.ids if (found := re.fullmatch(r"n([0-9]{1,9})", node_id))]
     return f"n{max(numbers, default=0) + 1}"
 
 
 def _shared(config: Config, nodes: KnownNodes) -> Config:
-    """What all nodes have in common, and the voters, to which the new one connects first."""
+    """Returns a new node's configuration: the common settings, and the voters, to which it connects first."""
     voters = tuple(
         NodeConfig(id=node.node_id, peer_address=node.peer_address, api_address=node.api_address)
         for node in nodes.members
@@ -70,7 +70,7 @@ def _shared(config: Config, nodes: KnownNodes) -> Config:
 
 
 def authority_of(security: SecurityConfig) -> Issued:
-    """The CA, with the key that the configuration names. CertificateError if a file is unfit."""
+    """Loads the CA's certificate and private key. Raises CertificateError if a file cannot be used."""
     from raftbook.security.certificate_files import read_authority  # noqa: PLC0415 (a node without TLS starts sooner)
 
     assert security.ca_file is not None

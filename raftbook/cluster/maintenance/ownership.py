@@ -18,7 +18,7 @@ from raftbook.errors import StorageError
 
 @contextmanager
 def keeping_owner(folder: Path) -> Iterator[None]:
-    """Afterwards, root's files in `folder` belong to its earlier owner, or else to the owner of its parent.
+    """After the block, gives root's files in `folder` to the folder's earlier owner, or else to that of its parent.
 
     This holds also if the block fails. It does nothing unless root runs it.
     Raises StorageError if an owner cannot be changed, or if `folder` links to a folder of another user.
@@ -70,7 +70,7 @@ def _give_back(folder: Path, parent: int, earlier: int | None, owner: os.stat_re
 
 
 def _give(folder: int, owner: os.stat_result) -> None:
-    """Follows no link, since the user could point one at any file of root."""
+    """Gives root's files under `folder` to `owner`. Follows no link, since one could point at any file of root."""
     for _, _, names, descriptor in os.fwalk(dir_fd=folder):
         for name in (*names, "."):
             with suppress(FileNotFoundError):  # A running node has removed it.

@@ -1,8 +1,8 @@
-"""The way of an empty node into its cluster: when it has its state, and its vote if it had one, and when nobody helps.
+"""Watches an empty node while it catches up with its cluster, and reports the progress.
 
-A node that comes back with nothing is a learner: it takes a snapshot and the log from the leader, and votes again when
-it holds all that may have been committed with its forgotten help. That takes a leader, so a majority of all nodes
-must run without it.
+A node that comes back with an empty disk is recovering, and has the role `learner`. It gets a snapshot and the log from
+the leader. It votes again once it has every entry that its lost disk may have helped to commit. That needs a leader, so
+a majority of all nodes must run without it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.status import NodeStatus
 
 TELL_INTERVAL_S: Final = 2.0
-"""How often it is told how far the node has come."""
+"""The interval between progress messages."""
 
 
 class RejoinPhase(StrEnum):
@@ -26,10 +26,10 @@ class RejoinPhase(StrEnum):
 
 
 class Rejoin:
-    """Follows a node on its way back, and says when to stop watching; `tell` gets a sentence for each step.
+    """Tracks a node's recovery, and decides when to stop waiting. `tell` gets the progress messages.
 
-    It gives up after `timeout_s` without a leader. While there is one it is patient: how long a snapshot takes depends
-    on its size, and a leader that has lost its majority steps down by itself.
+    It gives up after `timeout_s` without a leader. With a leader there is no time limit: a large snapshot takes long,
+    and a leader that has lost its majority steps down by itself.
     """
 
     def __init__(self, node_count: int, *, timeout_s: float, tell: Callable[[str], None]) -> None:
@@ -47,15 +47,15 @@ class Rejoin:
         return self.phase is RejoinPhase.CAUGHT_UP
 
     def watch(self, service: NodeService, now: float) -> bool:
-        """As `observe`, of a running node."""
+        """Calls `observe` with the status of a running node."""
         status = service.status()
         leaders = [peer for peer in service.cluster.statuses() if peer.id == status.leader]
         return self.observe(status, leaders[0].commit_index if leaders else None, now)
 
     def observe(self, status: NodeStatus, leader_commit_index: int | None, now: float) -> bool:
-        """Whether the node may leave: it has caught up, or has waited in vain. `now` in seconds, never falling."""
+        """Reports progress. Returns True once the node has caught up, or has timed out. `now` is monotonic seconds."""
         if status.base_index > self.applied_index:
-            # Its own snapshots never reach beyond what it has applied.
+            # This snapshot must be the leader's, since the node's own never go past its applied index.
             self._tell(f"received a snapshot of entry {status.base_index} from leader {status.leader}")
         self.phase, sentence = self._stands(status, leader_commit_index)
         self.applied_index = status.applied_index
@@ -75,7 +75,7 @@ class Rejoin:
         if status.leader in status.connected_peers:
             goal = "" if leader_commit_index is None else f" of {leader_commit_index}"
             return RejoinPhase.CATCHING_UP, f"catching up with leader {status.leader}: at index {index}{goal}"
-        # The node counts for nothing before it has its vote, so its peers must be a majority on their own.
+        # A recovering node has no vote, so its peers must form a majority without it.
         if peer_count < self._majority:
             needed = f"{peer_count} of the {self._majority} required are connected"
             return RejoinPhase.WAITING_FOR_PEERS, f"waiting for peers: {needed}"

@@ -1,4 +1,4 @@
-"""What an operator may do with the files of a stopped node: give them up, or have it go on with them alone."""
+"""Repairs of a stopped node: `node rebuild` sets its files aside, and `node recover` makes it the only voter."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ from raftbook.errors import (
 def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime | None = None) -> Path:
     """Move the node's folder aside, as evidence; returns where it is now. Nothing is deleted but the reserve.
 
-    Started afterwards, the node is a learner: it takes the state from the leader, and votes again when it holds all
-    that may have been committed with its forgotten help. With a majority of the other nodes healthy, nothing is lost.
-    It never founds a cluster, even if its peers are empty too.
+    At its next start, the node is recovering. It gets the state from the leader, and votes again once it has every
+    entry that its old disk may have helped to commit. With a majority of the other nodes healthy, nothing is lost. It
+    never founds a cluster, even if its peers are empty too.
 
     Raises:
         ConfigError: there are no peers to come back from, or they are no majority without this node.
@@ -55,7 +55,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
             f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
         )
     if voter_count == 2:
-        # A learner has no vote, so nobody could be elected, and nothing be committed that makes it a voter again.
+        # A recovering node has no vote. So no leader could be elected to commit the entry that ends its recovery.
         raise ConfigError(
             f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one alone is "
             f"no majority, so neither could go on. Move {folder} away, let the other node go on alone with `raftbook "
@@ -72,14 +72,14 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         disk.lock()
         stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%S.%fZ")
         aside = folder.with_name(f"{folder.name}.set-aside-{stamp}")
-        # It is room and nothing else, and the new folder needs it.
+        # The reserve holds no data, and the new folder needs its space.
         disk.reserve(0)
         folder.rename(aside)
         with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
             new.create(REBUILT_NAME)
             new.append(REBUILT_NAME, f"`raftbook node rebuild` moved the earlier files to {aside.name}\n".encode())
             new.sync_directory()
-            copy_key(old, new, node_id)  # So the published list of voters stays valid.
+            copy_key(old, new, node_id)  # Keep the signing key, so the published list of voters stays valid.
     except OSError as error:
         raise StorageError(
             f"cannot move {folder} aside: {error.strerror}; check that you may write to its parent folder"
@@ -90,7 +90,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
 
 
 def count_voters(config: Config, folder: Path) -> int:
-    """By the configuration, or by the folder if the cluster has grown since it was founded."""
+    """Returns the number of voters: that of the configuration, or that in the folder if the cluster has grown."""
     if not folder.is_dir():
         return len(config.founders)
     with closing(FileDisk(folder)) as disk:
@@ -98,7 +98,7 @@ def count_voters(config: Config, folder: Path) -> int:
 
 
 class Recovered(NamedTuple):
-    """`last_index` is the last entry that the node had. `cluster_id` is None if nothing was changed."""
+    """The result of `vote_alone`: the node's last log index before it, and the new cluster id (None in a dry run)."""
 
     last_index: int
     cluster_id: str | None
@@ -163,7 +163,7 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
 
 
 def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting]) -> str:
-    """Names the nodes that answer, and says what is known about them."""
+    """Returns the error message for a cluster that may still have its majority. It names the nodes that answered."""
     members: list[str] = []
     refusing: list[str] = []
     for (peer, (host, port)), greeting in greetings.items():

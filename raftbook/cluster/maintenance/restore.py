@@ -48,7 +48,7 @@ class Backup(NamedTuple):
 
     @classmethod
     def open(cls, folder: Path) -> Backup:
-        """Raises as `verify_backup`. O(bytes)."""
+        """Verifies a backup, and replays it to its end. Raises as `verify_backup` does. O(bytes)."""
         manifest = verify_backup(folder)
         with StoredNode.open(folder) as node:
             state, binding = node.replay().finish(), node.binding
@@ -58,12 +58,12 @@ class Backup(NamedTuple):
 
     @property
     def members(self) -> Mapping[str, NodeRecord]:
-        """Empty at feature level 1, where the log names no nodes."""
+        """The cluster's nodes at the end of the backup. Empty at feature level 1, where the log names no nodes."""
         return {node_id: node for node_id, node in self.state.exchange.nodes.items() if node.removed_at is None}
 
 
 class Restored(NamedTuple):
-    """With `is_learner`, the restored cluster runs already, and the node votes only when it has caught up."""
+    """The result of a restore. With `is_learner`, the cluster already runs, and the node must catch up to vote."""
 
     cluster_id: str
     voters: Voters

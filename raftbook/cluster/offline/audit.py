@@ -1,7 +1,7 @@
-"""Follows the money through a log: what came in, what went out, what every account has, and which trade moved what.
+"""Audits the money in a log: deposits, withdrawals, balances, and the cause of every change.
 
-An audit keeps books of its own. It reads only the events, and adds up what they say, without the engine's settlement.
-After each entry, it compares its books with the balances of the exchange. So it holds the exchange to its promises:
+The audit computes its own balances from the events alone, without the engine's settlement code. After each entry, it
+compares them with the exchange's balances. It checks these invariants:
 
 - The balances of an asset and the collateral of its contracts add up to its deposits minus its withdrawals.
 - The collateral of a contract is what its positions are owed, and a settlement pays exactly that.
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 
 class Movement(NamedTuple):
-    """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
+    """One change of an account's balance. `amount` is negative for a debit, and `balance` is the result.
 
     `cause` is `deposit`, `withdraw`, `transfer`, `dividend`, `trade`, `fee` or `settlement`. The first four have a
     `reference`, the others a `symbol`. A trade and its fee have a `trade_id`. The cause of a correction ends with
@@ -70,7 +70,7 @@ class Movement(NamedTuple):
 
 @dataclass
 class _Contract:
-    """`positions` are by account. `price` is that of its settlement, from its floor."""
+    """The audit's record of a contract. `positions` are by account. `price` is the settlement price above the floor."""
 
     collateral: int = 0
     price: int | None = None
@@ -78,9 +78,10 @@ class _Contract:
 
 
 class Audit:
-    """Begins with the balances that the exchange has now. `problems` has a sentence for each broken promise.
+    """Recomputes balances from events, starting with those that the exchange has now.
 
-    `flows` say of each asset how much there was `at_first`, and the `deposits`, `withdrawals` and `fees` since then.
+    `problems` has a sentence for each violated invariant. `flows` has each asset's total `at_first`, and its
+    `deposits`, `withdrawals` and `fees` since then.
     """
 
     def __init__(self, exchange: Exchange) -> None:
@@ -104,7 +105,7 @@ class Audit:
                 self.flows[self._quote_of(symbol).asset]["at_first"] += contract.collateral
 
     def follow(self, executions: Iterable[Execution]) -> list[Movement]:
-        """Takes the executions of an entry, right after the exchange. Returns what they moved. O(events)."""
+        """Audits one entry, right after the exchange has executed it. Returns the changes of balances. O(events)."""
         self._movements = []
         accounts: dict[str, None] = {}
         adjusted: dict[str, None] = {}
@@ -142,10 +143,10 @@ class Audit:
                 self._contracts[event.symbol].collateral -= event.amount.mantissa
             self._move(event, change_by_movement(event))
         elif isinstance(event, AssetEvent):
-            self.flows.pop(event.asset.asset, None)  # With other decimals, its sums begin again.
+            self.flows.pop(event.asset.asset, None)  # Its decimals may have changed, so restart its sums.
 
     def finish(self) -> None:
-        """Compares all balances and positions, and adds them up. O(balances and positions)."""
+        """Makes the final check of all balances, all positions and each asset's total. O(balances and positions)."""
         for account in dict.fromkeys([*self._balances, *(balance.account for balance in self._exchange.balances())]):
             self._compare(account)
         for symbol in self._contracts:
@@ -159,7 +160,7 @@ class Audit:
                 self.problems.append(f"the balances of {asset} are not its deposits minus its withdrawals")
 
     def collateral(self) -> Counter[str]:
-        """What the events say that the contracts have, by asset."""
+        """Returns the total collateral of all contracts by asset, as computed from the events."""
         found: Counter[str] = Counter()
         for symbol, contract in self._contracts.items():
             found[self._quote_of(symbol).asset] += contract.collateral
@@ -202,7 +203,7 @@ class Audit:
             self._move(event, change)
 
     def _value(self, symbol: str, quantity: int, price: int) -> int:
-        """What a settlement at this price pays for a position."""
+        """Returns the payout for a position of `quantity` if the contract settles at `price`."""
         instrument = self._exchange.instruments[symbol]
         notional = quantity * (price if quantity > 0 else price - instrument.width)
         return amount_of(notional, instrument, self._quote_of(symbol))
@@ -264,16 +265,17 @@ class Audit:
 
 
 def movement_to_json(movement: Movement, assets: Mapping[str, AssetRecord]) -> Json:
-    """Amounts are decimal strings. Fields that are not set are left out."""
+    """Returns a movement as JSON, with amounts as decimal strings, and without the fields that are not set."""
     decimals = assets[movement.asset].decimals
     amounts = {name: decimal_text(getattr(movement, name), decimals) for name in ("amount", "balance")}
     return {name: value for name, value in (movement._asdict() | amounts).items() if value is not None}
 
 
 def audit_to_json(audit: Audit, exchange: Exchange) -> Json:
-    """What the audit found up to now: for each asset, `balances` is `at_first` + `deposits` - `withdrawals`.
+    """Returns the audit's results so far as JSON.
 
-    If the asset has contracts, a part of that sum is their `collateral`.
+    For each asset, `balances` plus the `collateral` of its contracts should equal `at_first` + `deposits` -
+    `withdrawals`.
     """
     assets, collateral = [], audit.collateral()
     for asset, (_, decimals) in exchange.assets.items():

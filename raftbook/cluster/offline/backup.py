@@ -4,12 +4,12 @@ A backup has the log segments, snapshots, `nodes.json` and `history/` of the nod
 manifest is created first, empty and as `backup.unfinished`. It gets its content and its name last. So a folder with
 `backup.json` is a whole backup, also after a crash. The node's `signing.key` is left out.
 
-**One moment.** A read transaction fixes the state of the history. Then the log is opened (node_folder.py).
-The history gets only entries of the log, and a snapshot waits for the history. So the history nearly always ends
-between the newest snapshot and the end of the log. If it does not, both are opened again.
+**The history matches the log.** First a read transaction freezes the history, and then the log is opened
+(node_folder.py). The history gets only entries of the log, and a snapshot waits for the history. So the history nearly
+always ends between the newest snapshot and the end of the log. If it does not, both are opened again.
 
-**Not behind.** The folder alone cannot show that the cluster has gone on, so the caller asks the other nodes. The log
-must know itself to be committed as far as they say. Its length would not do: a leader that is cut off still appends.
+**The node is up to date.** Its folder cannot show whether the cluster has moved on, so the caller asks the other nodes.
+The log's commit index must reach theirs. Its length would prove nothing: a leader that is cut off still appends.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _OTHER_NODE: Final = "back up another node"
 
 
 class CheckedHistory(msgspec.Struct, frozen=True):
-    """The history ends at `last_index`. A node adds later entries from its log.
+    """The range that a backup's history covers. It ends at `last_index`, and a node adds the rest from its log.
 
     `gaps` has the first and the last log index of each missing part. If the history ends before the newest snapshot,
     the entries in between are a gap too, since a node starts from that snapshot. From `complete_from` on, nothing is
@@ -88,7 +88,10 @@ class Checksum(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """`created_at` is when the backup began, in nanoseconds since the epoch. `files` are by path within the backup."""
+    """The contents of `backup.json`.
+
+    `created_at` is when the backup began, in nanoseconds since the epoch. `files` are by path within the backup.
+    """
 
     version: int
     backup_id: str
@@ -123,7 +126,7 @@ def create_backup(
         with _claimed(target):
             _copy(folder, target, cluster, node_id, ask_cluster)
             checked = _check(target, folder)
-            _refuse_halted(folder)  # The node may have noticed it meanwhile.
+            _refuse_halted(folder)  # The node may have found a divergence during the copy.
             manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
             _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
             sync_names(target)
@@ -245,7 +248,7 @@ def _one_moment(
 
 
 def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None:
-    """The copy is one file, without a write-ahead file."""
+    """Copies the history with SQLite's backup API into a single synced file, without a write-ahead file."""
     path.parent.mkdir(mode=0o700)
     path.touch(mode=0o600)
     try:

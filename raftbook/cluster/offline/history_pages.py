@@ -1,4 +1,4 @@
-"""The process that makes a missing part of a node's history again, by executing the node's own log.
+"""A child process that rebuilds a missing part of a node's history by replaying the node's own log.
 
 Its standard input is a socket. It answers each `Missing` there with `Items`, or with the cause of its failure.
 """
@@ -31,7 +31,7 @@ _READ_BYTES: Final = 4096
 
 
 class HistoryPages:
-    """Gives the pages that a peer's history would give. A page after the last one continues the same replay."""
+    """Builds pages of history from the log, in the form that a peer would send. Consecutive pages share one replay."""
 
     def __init__(self, node: StoredNode) -> None:
         self._node = node
@@ -41,7 +41,7 @@ class HistoryPages:
         """All items after the log index `_after`, up to that of the state."""
 
     def page(self, missing: Missing, max_items: int = PAGE_ITEMS) -> Items:
-        """All that is `missing` must be committed. Raises as `StoredNode.replay` does."""
+        """Returns one page of the `missing` range, which must be committed. Raises as `StoredNode.replay` does."""
         after, up_to, items = missing.after, missing.up_to, self._items
         begin = min((low for low, high in self._node.rebuildable_indexes() if high >= up_to), default=0)
         if begin > after:
@@ -72,9 +72,9 @@ class HistoryPages:
 
 
 def main() -> None:
-    """The argument is the node's folder."""
+    """Answers requests until the socket closes. The first argument of the process is the node's folder."""
     yield_to_parent()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # The node obeys these, and ends this process.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # The node handles these, and ends this process.
         signal.signal(number, signal.SIG_IGN)
     tune_garbage_collector()
     frames, pages = Frames(), None

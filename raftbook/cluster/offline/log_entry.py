@@ -1,4 +1,4 @@
-"""The entries of a log: what they mean, and the state to which they lead."""
+"""Decodes stored log entries, and replays them."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ class EntryKind(StrEnum):
     COMMANDS = "commands"
     """Submissions, in runs of one origin each."""
     TICK = "tick"
-    """Nothing but ticks: barriers of linearizable reads."""
+    """Only Tick commands, which are the barriers of linearizable reads."""
     EMPTY = "empty"
-    """No submissions. It moves log time on for expiries and schedules, pays holders, or makes a learner a voter."""
+    """No submissions. It advances log time for expiries and schedules, pays holders, or lets a node finish recovery."""
     NO_OP = "no_op"
     """The first entry of a new leader, which the Raft core writes."""
     VOTERS = "voters"
@@ -38,7 +38,7 @@ class EntryKind(StrEnum):
 
 
 class DecodedEntry(NamedTuple):
-    """`timestamp` is the leader's time in nanoseconds since the epoch, or None if entries of this kind have none."""
+    """The contents of an entry. `timestamp` is in nanoseconds since the epoch, or None if this kind has no time."""
 
     kind: EntryKind
     timestamp: int | None
@@ -51,7 +51,7 @@ class DecodedEntry(NamedTuple):
 
 
 class LogEntry(NamedTuple):
-    """`raw` is the entry as in the log. Its first byte says whether it is for the state machine or the Raft core."""
+    """One stored entry. The first byte of `raw` says whether it is for the state machine or for Raft."""
 
     log_index: int
     term: int
@@ -59,25 +59,25 @@ class LogEntry(NamedTuple):
 
     @property
     def payload(self) -> bytes | None:
-        """What the state machine executes. None for an entry of the Raft core, a list of voters and an id."""
+        """The bytes that the state machine executes. None for a no-op, a list of voters and a cluster id."""
         return self.raw[1:] if self.raw[:1] == REGULAR_COMMAND else None
 
     @property
     def voters(self) -> Voters | None:
-        """The list of voters that this entry is, if it is one."""
+        """The list of voters in this entry, or None if it holds no valid one."""
         with suppress(ProtocolError):
             return decode_voters(self.raw)
         return None
 
     @property
     def cluster_id(self) -> str | None:
-        """The id of the cluster that this entry is, if it is one."""
+        """The cluster id in this entry, or None if it holds no valid one."""
         with suppress(ProtocolError):
             return decode_cluster_id(self.raw)
         return None
 
     def decode(self) -> DecodedEntry:
-        """Never raises, whatever the bytes are. O(size)."""
+        """Returns the entry's kind and contents. It never raises, whatever the bytes are. O(size)."""
         payload = self.payload
         if self.cluster_id is not None:
             return DecodedEntry(EntryKind.CLUSTER_ID, None, ())

@@ -71,14 +71,17 @@ def _holds_a_log(folder: Path | str) -> bool:
 
 
 _OPENING_ATTEMPTS: Final = 50
-"""Names change only when a segment begins or a snapshot is done, every few seconds. Opening takes microseconds."""
+"""Enough attempts by far: opening takes microseconds, and segments and snapshots appear only every few seconds."""
 
 
 _SEARCHED_AT_ONCE: Final = 64 * 1024
 
 
 def where_zeros_begin(descriptor: int, size_bytes: int) -> int:
-    """Searches from the end, so all before that place had been written when it was found."""
+    """Returns the offset of a file's trailing zeros.
+
+    It searches backwards while the node writes forwards, so all bytes before the result are already written.
+    """
     end = size_bytes
     while end > 0:
         start = max(0, end - _SEARCHED_AT_ONCE)
@@ -92,7 +95,7 @@ class _OpenFile(NamedTuple):
     descriptor: int
     size_bytes: int
     written_bytes: int
-    """After them, it had only zeros."""
+    """The offset at which the trailing zeros began when the file was opened."""
 
 
 class ReadOnlyDisk:
@@ -161,7 +164,7 @@ class ReadOnlyDisk:
             return sorted(entry.name for entry in found if self._wanted(entry.name) and entry.is_file())
 
     def _open_all(self, names: list[str]) -> bool:
-        """False if a file has gone since it was listed."""
+        """Opens the files, and notes their sizes. Returns False if one was removed since it was listed."""
         with contextlib.suppress(FileNotFoundError):
             for name in names:
                 descriptor = os.open(self._folder / name, os.O_RDONLY | os.O_CLOEXEC)

@@ -51,7 +51,7 @@ class SnapshotReport:
 
 
 class StoredNode:
-    """Made with `open`. End it with `close`, or use it in a `with` statement.
+    """A read-only view of a node's log and snapshots. Create it with `open`, and `close` it or use `with`.
 
     The entries of the log are in memory, as bytes. A snapshot is read when it is needed.
 
@@ -128,7 +128,10 @@ class StoredNode:
 
     @property
     def first_index(self) -> int:
-        """Index of the log's first entry: base_index + 1, unless earlier entries are lost. An empty log has one too."""
+        """The log's first index: base_index + 1, unless earlier entries are lost.
+
+        It is also defined for an empty log.
+        """
         return self._entries[0][0] if self._entries else self.base_index + 1
 
     @property
@@ -202,12 +205,12 @@ class StoredNode:
         raise self._no_state(begin, end)
 
     def _starts(self) -> list[tuple[int, SnapshotInfo | None]]:
-        """Where a replay may begin: at index 0 (info None), and at each snapshot with a valid header."""
+        """Returns the possible starts of a replay: index 0 if the log is complete, and snapshots with valid headers."""
         snapshots = [(snapshot.index, snapshot.info) for snapshot in self.snapshots if snapshot.info is not None]
         return [(0, None), *snapshots] if self.identity is not None and self.first_index == 1 else [*snapshots]
 
     def _joins(self, index: int, info: SnapshotInfo | None) -> bool:
-        """Whether the log continues from there. A snapshot from another node may contradict the older log."""
+        """Whether the log continues the snapshot at `index`. A peer's snapshot may contradict an older log."""
         if info is None:
             return True
         if self.first_index <= index <= self.last_index:
@@ -254,7 +257,7 @@ class StoredNode:
             self._tell(f"the log in {self.folder} starts after entry {self.base_index}, but {newest}; {advice}")
 
     def _examine_snapshots(self, *, are_read: bool = False) -> tuple[SnapshotReport, ...]:
-        """With `are_read`, the whole files are checked, not only their headers."""
+        """Checks each snapshot's header, and with `are_read` also its body. Returns a report for each."""
         files, reports = self._snapshot_files, []
         for index, term in [] if files is None else files.indexes():
             assert files is not None

@@ -40,7 +40,7 @@ def entry_to_json(entry: LogEntry) -> Json:
 
 
 def logged_to_json(command: LoggedCommand) -> Json:
-    """As `command_to_json`, also for the commands of sessions. Nothing reads their JSON."""
+    """Like `command_to_json`, but also for the commands of FIX sessions, whose JSON is only for display."""
     if isinstance(command, Command):
         return command_to_json(command)
     json: Json = {"op": next(op for op, kind in SESSION_COMMANDS.items() if isinstance(command, kind))}
