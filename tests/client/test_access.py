@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -98,6 +100,21 @@ async def test_another_node_at_the_same_address_is_recognised():
         assert (await client.submit(new("a1")))["status"] == "accepted"
         authenticator._node_ids[url] = "the node before"
         assert (await first_of(client.own_orders("alice")))["type"] == "snapshot"
+
+
+@pytest.mark.parametrize(("is_restarted", "clock_error_s"), [(True, 0), (False, 60), (True, 60)])
+async def test_all_concurrent_requests_and_handshakes_are_signed_again(monkeypatch, is_restarted, clock_error_s):
+    async with locked_node() as (url, service), RaftbookClient(url, api_key=format_key(ALICE)) as client:
+        await client.book("ACME")
+        if is_restarted:
+            client._http.authenticator._node_ids[url] = "the node before"
+        monkeypatch.setattr(type(service), "log_time_now", property(lambda _: time.time_ns()))
+        own_time = {**vars(time), "time_ns": lambda: time.time_ns() + clock_error_s * 10**9}
+        monkeypatch.setattr("raftbook.client.transport.authentication.time", SimpleNamespace(**own_time))
+        books = await asyncio.gather(
+            *(client.book("ACME") for _ in range(4)), *(first_of(client.feed("book", "ACME")) for _ in range(4))
+        )
+        assert [book["bids"] for book in books] == [[]] * 8
 
 
 def test_what_is_no_key_is_refused_at_once():

@@ -10,7 +10,7 @@ import ipaddress
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from raftbook.errors import ConfigError, ProblemError
@@ -18,8 +18,21 @@ from raftbook.security.join_tokens import PREFIX, parse_token
 from raftbook.security.signing import LOG_TIME_HEADER, NODE_HEADER, ApiKey, format_key, parse_key, signed_headers
 from raftbook.vocabulary.types import Role
 
+SIGNING_RETRIES: Final = 2
+"""A refused request is signed again at most this often: once for another node, and once for another clock."""
 _CLOCK_DIFFERENCE_NS: Final = 1_000_000_000
 """A smaller difference between two clocks does not invalidate a signature."""
+
+
+class Signing(NamedTuple):
+    """The node that a request was signed for, and the clock that gave its timestamp."""
+
+    node_id: str
+    by_cluster_clock: bool
+
+    def missed_node(self, headers: Mapping[str, str]) -> bool:
+        """Whether the answer with these headers is from another node, or from a later start of the same one."""
+        return headers.get(NODE_HEADER, self.node_id) != self.node_id
 
 
 class Authenticator:
@@ -42,31 +55,42 @@ class Authenticator:
         self._by_cluster_clock: set[str] = set()
         """The URLs whose requests are signed with the cluster's time. One node's refusal must not spoil the others."""
 
-    def heard(self, url: str, headers: Mapping[str, str]) -> bool:
-        """Takes the headers of an answer from `url`. Returns True if a different node than before has answered."""
+    def heard(self, url: str, headers: Mapping[str, str]) -> None:
+        """Records the node's id and the log time from the headers of an answer from `url`."""
         self.clock.heard(headers)
-        node_id = headers.get(NODE_HEADER)
-        if node_id is None or self._node_ids.get(url) == node_id:
-            return False
-        self._node_ids[url] = node_id
-        return True
+        if NODE_HEADER in headers:
+            self._node_ids[url] = headers[NODE_HEADER]
 
     def node_at(self, url: str) -> str:
         """The id of the node that has answered at `url`, or else the URL."""
         return self._node_ids.get(url, url)
 
-    def refused(self, url: str, headers: Mapping[str, str]) -> bool:
-        """Handles status 401 from `url`. Returns True if the next request is signed differently and may succeed.
+    def signing(self, url: str) -> Signing | None:
+        """Describes the signature that `headers` has just made, if any. Call it before the next `await`."""
+        if self._key is None or self._bearer is not None:
+            return None
+        return Signing(self._node_ids[url], url in self._by_cluster_clock)
+
+    def refused(self, url: str, headers: Mapping[str, str], signing: Signing | None) -> bool:
+        """Handles status 401 from `url`. Returns True if the request may succeed with a new signature.
 
         Either a different node answers at this URL, or this machine's clock is wrong. A signature is valid for seconds
         only, so in the second case the client signs with the cluster's time instead of its own.
+
+        It judges by the request's own `signing`, since a concurrent request may have made the same correction already.
         """
-        if self.heard(url, headers):
+        self.heard(url, headers)
+        if signing is None:
+            return False
+        if signing.missed_node(headers):
             return True
         if abs(self.clock.now_ns() - time.time_ns()) < _CLOCK_DIFFERENCE_NS:
             return False
-        self._by_cluster_clock ^= {url}
-        return url in self._by_cluster_clock
+        if signing.by_cluster_clock:
+            self._by_cluster_clock.discard(url)
+            return False
+        self._by_cluster_clock.add(url)
+        return True
 
     async def headers(
         self, url: str, method: str, target: str, body: bytes, ask_who: Callable[[str], Awaitable[None]]

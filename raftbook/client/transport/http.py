@@ -10,6 +10,7 @@ import httpx
 
 from raftbook.basics.dialling import LOOKUP_TIMEOUT_S, Dialler
 from raftbook.client.transport.answers import Answer, answer_of
+from raftbook.client.transport.authentication import SIGNING_RETRIES
 from raftbook.client.transport.ids import random_id
 from raftbook.client.transport.loops import CANNOT_COPY, Home, UnusableError
 from raftbook.client.transport.nodes import (
@@ -163,10 +164,14 @@ class HttpExchange:
             method, url + path, params=parameters, content=content, headers=headers, timeout=httpx.Timeout(timeout_s)
         )
         target = request.url.raw_path.decode("ascii")
-        response = await self._authenticated(url, request, target, content or b"")
-        if response.status_code == 401 and self.authenticator.refused(url, response.headers):
-            response = await self._authenticated(url, request, target, content or b"")
-            if response.status_code == 401 and self.authenticator.heard(url, response.headers):
+        for _ in range(1 + SIGNING_RETRIES):
+            request.headers.update(await self.authenticator.headers(url, method, target, content or b"", self.ask_who))
+            signing = self.authenticator.signing(url)
+            response = await self._send(url, request)
+            if response.status_code != 401 or not self.authenticator.refused(url, response.headers, signing):
+                break
+        else:
+            if signing is not None and signing.missed_node(response.headers):
                 detail = (
                     f"several nodes take turns at {url}, but a signature is valid for one node; its proxy must keep to "
                     "one node (as in deploy/haproxy.cfg; in nginx: `hash raftbook consistent;`, and no `backup`)"
@@ -199,10 +204,6 @@ class HttpExchange:
         if NODE_HEADER in answer.headers:
             self.authenticator.heard(url, {NODE_HEADER: answer.headers[NODE_HEADER]})
         return answer
-
-    async def _authenticated(self, url: str, request: httpx.Request, target: str, body: bytes) -> httpx.Response:
-        request.headers.update(await self.authenticator.headers(url, request.method, target, body, self.ask_who))
-        return await self._send(url, request)
 
     async def _send(self, url: str, request: httpx.Request) -> httpx.Response:
         if self._http.is_closed:

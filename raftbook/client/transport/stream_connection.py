@@ -14,6 +14,7 @@ import msgspec
 
 from raftbook.basics.dialling import closed_on_error
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
+from raftbook.client.transport.authentication import SIGNING_RETRIES
 from raftbook.client.transport.binary import AnswerReader, speaks_binary
 from raftbook.client.transport.http import HttpExchange, LostAnswerError
 from raftbook.client.transport.loops import Home
@@ -174,7 +175,13 @@ class Streams:
 
 
 async def open_connection(
-    http: HttpExchange, url: str, encoding: Encoding, *, wants_binary: bool, pings: bool = True, retries: int = 2
+    http: HttpExchange,
+    url: str,
+    encoding: Encoding,
+    *,
+    wants_binary: bool,
+    pings: bool = True,
+    retries: int = SIGNING_RETRIES,
 ) -> StreamConnection:
     """Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed.
 
@@ -190,11 +197,13 @@ async def open_connection(
     host, port = address.raw_host.decode("ascii"), address.port or (443 if is_https(url) else 80)
     try:
         with closed_on_error(await http.dialler.connect(host, port, OPEN_TIMEOUT_S)) as connection:
+            # Sign after the lookup, which may take longer than a signature is valid.
+            headers = await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET)
+            signing = http.authenticator.signing(url)
             opening = connect(
                 f"ws{url.removeprefix('http')}{STREAM_TARGET}",
                 sock=connection,
-                # Sign after the lookup, which may take longer than a signature is valid.
-                additional_headers=await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET),
+                additional_headers=headers,
                 subprotocols=[cast("Subprotocol", SUBPROTOCOL)] if wants_binary else None,
                 ssl=tls,
                 compression=None,
@@ -211,11 +220,12 @@ async def open_connection(
         step = "WebSocket" if tls is None else "TLS or WebSocket"
         raise unreachable({url: f"no answer to the {step} handshake in time"}) from error
     except errors.InvalidStatus as error:
-        if error.response.status_code == 401 and http.authenticator.refused(url, error.response.headers) and retries:
+        response = error.response
+        if response.status_code == 401 and http.authenticator.refused(url, response.headers, signing) and retries:
             return await open_connection(
                 http, url, encoding, wants_binary=wants_binary, pings=pings, retries=retries - 1
             )
-        raise refusal(url, error.response.status_code, bytes(error.response.body or b"")) from error
+        raise refusal(url, response.status_code, bytes(response.body or b"")) from error
     except LostAnswerError as error:
         raise unreachable({url: str(error)}) from error
     except (OSError, errors.InvalidHandshake, EOFError, errors.ConnectionClosed) as error:
