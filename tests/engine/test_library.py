@@ -48,6 +48,24 @@ def sent_to_another_process(value):
     return pickle.loads(pickle.dumps(value))
 
 
+@pytest.mark.parametrize(
+    ("name", "copy_of"),
+    [("books", copy.copy), *(("instruments", way) for way in (copy.copy, copy.deepcopy, sent_to_another_process))],
+)
+def test_a_copy_of_the_instruments_or_books_is_a_dict_of_its_own(name, copy_of):
+    exchange = exchange_with()
+    copied = copy_of(getattr(exchange, name))
+    exchange.add_instrument("LATER")
+    assert (type(copied), copied) == (dict, {"ACME": getattr(exchange, name)["ACME"]})
+
+
+@pytest.mark.parametrize("name", ["instruments", "books"])
+def test_instruments_and_books_join_with_a_dict_and_the_right_side_wins(name):
+    mapping, mine = getattr(exchange_with(), name), {"MINE": 1, "ACME": 2}
+    assert list((mapping | mine).items()) == [("ACME", 2), ("MINE", 1)]
+    assert mine | mapping == {"MINE": 1, "ACME": mapping["ACME"]}
+
+
 @pytest.mark.parametrize("copy_of", [copy.deepcopy, sent_to_another_process])
 class TestCopies:
     @pytest.mark.parametrize("make", [rich_exchange, backed_exchange])

@@ -50,3 +50,13 @@ class BySymbol(Mapping[str, _T]):
 
     def copy(self) -> dict[str, _T]:
         return dict(self)
+
+    def __or__(self, other: Mapping[str, _T]) -> dict[str, _T]:
+        return {**self, **other}
+
+    def __ror__(self, other: Mapping[str, _T]) -> dict[str, _T]:
+        return {**other, **self}
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Makes `copy` and `pickle` return a plain dict, which does not follow the exchange."""
+        return dict, (), None, None, iter(self.items())
