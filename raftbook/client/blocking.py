@@ -243,7 +243,7 @@ class SyncFeed(Blocking[Feed]):
 class SyncBook(Blocking[LiveBook]):
     """A book that keeps itself up to date inside `with`. Each call returns a consistent view.
 
-    Do not trade on it while `stale_since` is not None.
+    It reconnects as `LiveBook` describes. Do not trade on it while `stale_since` is not None.
     """
 
     symbol: str = same_as("_original")

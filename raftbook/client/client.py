@@ -1281,7 +1281,9 @@ class RaftbookClient:
 
     def local_book(self, symbol: str, *, level: Literal[2, 3] = 2, interval_ms: int | None = None) -> LiveBook:
         """Returns an order book that keeps itself up to date inside `async with`. Level 3 includes every order."""
-        return LiveBook(symbol, self.feed("book" if level == 2 else "l3", symbol, interval_ms=interval_ms))
+        feed = self.feed("book" if level == 2 else "l3", symbol, interval_ms=interval_ms)
+        feed._is_endless = True  # noqa: SLF001 (not for users)
+        return LiveBook(symbol, feed)
 
     def session(self, *, max_outstanding: int = MAX_OUTSTANDING, cancel_on_disconnect: str | None = None) -> Session:
         """Returns a session for order entry over one WebSocket. Use it in an `async with` block.

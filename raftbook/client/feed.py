@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.plain_values import plain
 from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, may_serve_later
+from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.client.transport.stream_connection import (
     FELL_BEHIND,
     StreamConnection,
@@ -29,9 +30,12 @@ STEADY_S: Final = 10.0
 """A connection that lasted this long counts as good, even without a message, since the market may be quiet. A node
 needs less time to answer that it has not applied the sequence to resume from."""
 CONNECTION_PATIENCE_S: Final = 3.0
-"""A feed is stale after this time without a node."""
+"""A feed is stale after this time without a node, counted from the last data that it received."""
 FRESH_NODE_PATIENCE_S: Final = 1.0
 """The same, if the node said that it is cut off from the majority. Its prices are then some seconds old already."""
+_SIGNATURE_CODES: Final = ("signature_invalid", "timestamp_outside_window", "replayed")
+_UPSTREAM_CODES: Final = ("unreachable", "shard_unreachable")
+"""An instance or a shard gateway ends a subscription with these if it reaches no node."""
 
 
 class Feed:
@@ -41,8 +45,8 @@ class Feed:
     follow later, if no node has the next messages. It replaces everything before it. Between snapshots, no update is
     missing: the feed checks this, and asks for a snapshot if one is.
 
-    If its node is cut off from the majority, the feed continues at another one. If no node has the latest prices,
-    `stale_since` is set. Do not trade while it is not None.
+    If its node is cut off from the majority, the feed continues at another one. If its node is silent, or no node
+    has the latest prices, `stale_since` is set within 5 s. Do not trade while it is not None.
 
     Raises:
         UnreachableError: no node answers when the feed starts, or later for `reconnect_timeout_s`.
@@ -72,6 +76,10 @@ class Feed:
         self._continuity = Continuity(str(subscription["channel"]), plain(from_sequence))
         self._patience_s = reconnect_timeout_s
         self._connection: StreamConnection | None = None
+        self._silence: SilenceWatch | None = None
+        self._is_endless = False
+        """True for the feed of `local_book`: after its first message, it reconnects without a time limit."""
+        self._has_begun = False
         self._was_connected = False
         self._lacked_cluster_id = False
         """The client knew no id of its cluster when the last connection was opened."""
@@ -87,6 +95,8 @@ class Feed:
         """How long a node asked the client to wait."""
         self._freshness = FeedFreshness()
         self._is_at_stale_node = False
+        self._awaits_snapshot = False
+        """True if only a snapshot ends the staleness. A gateway answers pings even while it reaches no node."""
         self._stale_urls: set[str] = set()
         """The nodes found cut off from the majority since a node was last in contact with it."""
 
@@ -119,8 +129,9 @@ class Feed:
         self._freshness.close()
         await self._disconnect()
 
-    def _abandon(self) -> None:
+    def _abandon(self, problem: str) -> None:
         """Marks the feed as stale, since nobody reads it any more."""
+        self.problem = problem
         self._freshness.close()
         self._freshness.lose(time.time_ns())
 
@@ -147,7 +158,10 @@ class Feed:
                     continue
                 verdict = self._continuity.judge(message)
                 if verdict is _NEXT:
-                    self._losses = 0
+                    self._losses, self._has_begun = 0, True
+                    if self._awaits_snapshot:
+                        self._awaits_snapshot = False
+                        self._confirm()
                     return cast("FeedMessage", message)
                 if verdict is Verdict.GAP:
                     self.start_again()
@@ -156,7 +170,10 @@ class Feed:
                 await self._lose(str(ended), None if ended.close_code == FELL_BEHIND else connection.url)
                 continue
             except ProblemError as problem:
-                if not may_serve_later(problem):
+                if self._is_endless and self._has_begun and problem.code in _UPSTREAM_CODES:
+                    self.start_again()
+                    self._awaits_snapshot = True
+                elif not may_serve_later(problem):
                     await self.aclose()
                     raise
                 self._asked_pause_s = asked_pause_s(problem, at_most_s=self._patience_s)
@@ -171,10 +188,22 @@ class Feed:
             await self._lose(f"{connection.url} shuts down", connection.url)
         elif kind == "stale":
             await self._leave_stale_node(message.get("since"), connection.url)
-        elif kind == "fresh" or (kind == "pong" and not self._is_at_stale_node):
+        elif kind == "fresh":
             self._is_at_stale_node = False
+            self._confirm()
+        elif kind == "pong":
+            self._confirm()
+
+    def _confirm(self) -> None:
+        """Ends the staleness after an answer of the node, unless there is another reason for it."""
+        self.problem = None
+        if not (self._is_at_stale_node or self._awaits_snapshot):
             self._stale_urls.clear()
             self._freshness.confirm()
+
+    def _mark_silent(self, heard: Moment) -> None:
+        self.problem = f"{self.url} does not answer"
+        self._freshness.lose(heard.epoch_ns)
 
     async def _leave_stale_node(self, told_since: object, url: str) -> None:
         """Continues at another node. If all nodes are cut off, stays, since old prices are better than none."""
@@ -215,7 +244,9 @@ class Feed:
                 self._is_closed = True  # The client was closed.
                 break
             except (UnreachableError, ProblemError) as error:
-                if not self._was_connected or not may_serve_later(error):
+                if self._was_connected and _is_passing_fault(error):
+                    self._streams.nodes.move_on(self._streams.nodes.current)
+                elif not self._was_connected or not may_serve_later(error):
                     raise
                 self._asked_pause_s = asked_pause_s(error, at_most_s=self._patience_s)
                 self._check_patience(error)
@@ -242,6 +273,8 @@ class Feed:
             self._was_connected = True
             self.url, self.problem = connection.url, None
             self._subscribed_at = asyncio.get_running_loop().time()
+            if connection.home is not None:  # An exchange in memory has no socket, and is never silent.
+                self._silence = connection.watch_silence(self._mark_silent)
             return connection
         return None
 
@@ -253,8 +286,9 @@ class Feed:
 
     async def _lose(self, reason: str, failed: str | None) -> None:
         """Gives up the connection. `failed` is the node to move on from."""
+        heard = Moment.ago(0) if self._silence is None else self._silence.heard
+        self._freshness.doubt(heard.loop_s + CONNECTION_PATIENCE_S - asyncio.get_running_loop().time(), heard.epoch_ns)
         await self._disconnect()
-        self._freshness.doubt(CONNECTION_PATIENCE_S)
         self.problem = reason
         if failed is not None:
             self._streams.nodes.move_on(failed)
@@ -269,8 +303,20 @@ class Feed:
 
     def _check_patience(self, error: RaftbookError) -> None:
         self.problem = str(error)
+        if self._is_endless and self._has_begun:
+            return
         if asyncio.get_running_loop().time() - self._lost_at > self._patience_s:
             raise error
+
+
+def _is_passing_fault(error: RaftbookError) -> bool:
+    """Whether a feed that has worked before should reconnect, although this error would end a first attempt.
+
+    A proxy answers 502 or 504 in an outage. A good key's signature fails if it is delayed, or if nodes keep changing.
+    """
+    if not isinstance(error, ProblemError) or may_serve_later(error):
+        return False
+    return error.status >= 500 or error.code in _SIGNATURE_CODES
 
 
 class Verdict(Enum):
@@ -355,10 +401,9 @@ class FeedFreshness:
         """Whether the next node must confirm that it is in contact with the majority."""
         return self.stale_since is not None or self._doubt is not None
 
-    def doubt(self, patience_s: float, since: int | None = None) -> None:
-        """The feed becomes stale in `patience_s` unless `confirm` is called. `since` is now by default."""
+    def doubt(self, patience_s: float, since: int) -> None:
+        """The feed becomes stale in `patience_s` unless `confirm` is called."""
         if not self.is_in_doubt:
-            since = time.time_ns() if since is None else since
             self._doubt = asyncio.get_running_loop().call_later(patience_s, self.lose, since)
 
     def lose(self, since: int) -> None:

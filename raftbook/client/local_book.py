@@ -6,6 +6,7 @@ At the same sequence, it equals the node's book.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Callable
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from raftbook.client.documents import BookOrder, FeedMessage, Indication, TradingStatusName
     from raftbook.client.feed import Feed
 
+_log = logging.getLogger("raftbook.client")
 _SIDES = {side.label: side for side in Side}
 
 
@@ -199,7 +201,8 @@ class LiveBook(LocalBook):
     """A LocalBook that keeps itself up to date inside `async with`.
 
     Entering `async with` waits for the first snapshot. The book is consistent at all times, and it changes only while
-    your code awaits something. If its feed ends for good, `changed` raises the reason.
+    your code awaits something. A book from `local_book` reconnects for as long as it is open. If it ends for good, as
+    with a revoked key, it stays stale and logs the reason. `problem` has that reason, and `changed` raises it.
 
     Do not trade on it while `stale_since` is not None.
     """
@@ -231,9 +234,13 @@ class LiveBook(LocalBook):
         self._task.add_done_callback(lambda _: self._tell(has_changed=False))
         return self
 
-    def _abandon(self, _: object) -> None:
-        """The book is still open, but its feed, client or event loop has ended."""
-        self._feed._abandon()  # noqa: SLF001 (not for users)
+    def _abandon(self, task: asyncio.Task[None]) -> None:
+        """Marks the open book as stale for good, since its feed, client or event loop has ended."""
+        problem = "its client or event loop was closed"
+        if not task.cancelled() and (error := task.exception()) is not None:
+            problem = str(error) or repr(error)
+            _log.warning("the live book of %s has ended, and stays stale: %s", self.symbol, problem)
+        self._feed._abandon(problem)  # noqa: SLF001 (not for users)
 
     async def __aexit__(self, *_: object) -> None:
         if self._task is not None and not self._task.get_loop().is_closed():

@@ -18,6 +18,7 @@ from raftbook.formats.json import command_from_fields
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import server_of
+from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
 from tests.client.commands import new
 from tests.client.two_nodes import PATIENCE_S
@@ -115,6 +116,20 @@ async def test_all_concurrent_requests_and_handshakes_are_signed_again(monkeypat
             *(client.book("ACME") for _ in range(4)), *(first_of(client.feed("book", "ACME")) for _ in range(4))
         )
         assert [book["bids"] for book in books] == [[]] * 8
+
+
+async def test_a_book_whose_key_is_revoked_stays_stale_and_logs_why(caplog):
+    async with (
+        locked_node() as (url, service),
+        RaftbookClient(url, api_key=format_key(ALICE)) as client,
+        client.local_book("ACME") as book,
+    ):
+        service.execute(RevokeKey(key_id=ALICE.key_id))
+        await asyncio.sleep(10)
+        assert book.stale_since is not None
+        assert f"the live book of ACME has ended, and stays stale: {book.problem}" in caplog.messages
+        with pytest.raises(ProblemError, match="revoked"):
+            await book.changed()
 
 
 def test_what_is_no_key_is_refused_at_once():

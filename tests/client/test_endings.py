@@ -210,6 +210,14 @@ async def test_a_feed_waits_where_it_is_told_that_it_asks_too_often():
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
 
 
+@pytest.mark.parametrize(("status", "code"), [(502, "unexpected_answer"), (401, "timestamp_outside_window")])
+async def test_a_feed_that_has_worked_outlasts_a_passing_fault(status, code):
+    feed = book_feed(Connection(SNAPSHOT, 0.0), ProblemError(status, code, "not now"), Connection(UPDATE))
+    assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
+    with pytest.raises(ProblemError, match="not now"):
+        await anext(book_feed(ProblemError(status, code, "not now")))
+
+
 async def test_a_feed_of_a_connection_that_has_too_many_ends():
     with pytest.raises(ProblemError, match="unsubscribe some"):
         await anext(

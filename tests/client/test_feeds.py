@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 from websockets.asyncio.server import serve as serve_websocket
 
-from raftbook.client import RaftbookClient
+from raftbook.client import LiveBook, RaftbookClient
 from raftbook.client import feed as feed_module
 from raftbook.errors import ProblemError, UnreachableError
 from tests.client.commands import new, numbered
@@ -291,8 +291,7 @@ async def test_changes_are_told_and_those_that_come_meanwhile_are_passed_over(cl
 
 
 async def test_a_book_whose_feed_ends_for_good_says_so(client, nodes):
-    async with client.at(nodes.first).local_book("ACME") as book:
-        book._feed._patience_s = 0.1
+    async with LiveBook("ACME", client.at(nodes.first).feed("book", "ACME", reconnect_timeout_s=0.1)) as book:
         nodes.kill_first()
         with pytest.raises(UnreachableError):
             await asyncio.wait_for(book.changed(), PATIENCE_S)

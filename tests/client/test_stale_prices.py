@@ -10,6 +10,8 @@ from raftbook.client import RaftbookClient
 from raftbook.client.transport import http
 from raftbook.serving.desk.feeds import staleness
 from tests.client.commands import new
+from tests.support.silent_links import silenced
+from tests.support.virtual_loop import virtual_loop
 
 SINCE = 1_800_000_000_000_000_000
 
@@ -69,6 +71,52 @@ async def test_a_book_that_no_node_feeds_is_stale_after_a_while(client, nodes, b
         nodes.link.heal()
         await alone.wait_until(lambda book: book.stale_since is None)
         assert alone.url == nodes.first
+
+
+async def test_a_quiet_market_is_never_stale_even_if_the_program_stands_still(book):
+    changed = asyncio.create_task(book.changed())
+    for step in range(10):
+        await asyncio.sleep(3 + step / 10)
+        virtual_loop().stand_still(4)
+    assert (changed.done(), book.resumptions) == (False, 0)
+    changed.cancel()
+
+
+@pytest.mark.parametrize("quiet_s", [0.1, 0.6, 1.1])
+async def test_a_silent_node_makes_the_book_stale_and_keeps_its_connection(client, nodes, book, quiet_s):
+    await asyncio.sleep(quiet_s)
+    with silenced(client, nodes.first):
+        await client.at(nodes.second).submit(new("a1"))
+        await asyncio.wait_for(book.changed(), 4.5)
+        assert book.stale_since is not None
+        assert book.problem == f"{nodes.first} does not answer"
+    await book.wait_until(lambda book: book.stale_since is None)
+    assert (book.top.bid.price, book.resumptions, book.problem) == ("100.25", 0, None)
+
+
+async def test_a_book_leaves_a_node_that_stays_silent(client, nodes, book):
+    with silenced(client, nodes.first):
+        await asyncio.sleep(12)
+        assert (book.url, book.stale_since) == (nodes.second, None)
+
+
+async def test_a_connection_that_breaks_after_a_silence_does_not_delay_the_mark(client, nodes):
+    async with client.at(nodes.first).local_book("ACME") as book:
+        with silenced(client, nodes.first):
+            await asyncio.sleep(0.9)
+            nodes.kill_first()
+        await asyncio.sleep(2.8)
+        assert book.stale_since is not None
+
+
+async def test_a_book_returns_after_a_long_outage(client, nodes):
+    async with client.at(nodes.first).local_book("ACME") as book:
+        nodes.kill_first()
+        await client.at(nodes.second).submit(new("a1"))
+        await asyncio.sleep(150)
+        nodes.link.heal()
+        await asyncio.sleep(2)
+        assert (book.top.bid.price, book.stale_since) == ("100.25", None)
 
 
 async def test_reads_are_answered_by_a_node_that_is_in_contact_with_the_majority(client, nodes):

@@ -8,5 +8,6 @@ loops.py                keeps the connections of each event loop and process apa
 http.py                 requests to one node, and reads from any that answers
 leader.py               finds the leader among the user's URLs, and moves there
 websocket.py            cuts the messages out of what a WebSocket reads
+silence.py              tells a silent node from a quiet market
 stream_connection.py    one WebSocket to one node
 """

@@ -20,6 +20,7 @@ from raftbook.client.transport.http import HttpExchange, LostAnswerError
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
+from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import messages_of
@@ -108,6 +109,10 @@ class StreamConnection:
             except (msgspec.DecodeError, cbor2.CBORDecodeError, ValueError) as error:
                 raise unexpected_answer(self.url, 101) from error
         return self._unread.popleft()
+
+    def watch_silence(self, on_silence: Callable[[Moment], None]) -> SilenceWatch:
+        """Starts a SilenceWatch. The connection must have a socket."""
+        return SilenceWatch(self._websocket, on_silence)
 
     async def close(self) -> None:
         self._http.streams.discard(self)

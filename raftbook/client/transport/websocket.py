@@ -39,6 +39,7 @@ class WebSocket(ClientConnection):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.messages: deque[str | bytes] = deque()
+        self._has_received = True
         self._partial = bytearray()
         self._needed = 0
         """The size from which `_partial` is worth another look."""
@@ -66,12 +67,18 @@ class WebSocket(ClientConnection):
                 self._waiter = asyncio.get_running_loop().create_future()
                 await self._waiter
 
+    def was_active(self) -> bool:
+        """Whether data has arrived since the last call. Also true while reading is paused, since data may wait."""
+        has_received, self._has_received = self._has_received, False
+        return has_received or self._is_paused
+
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._has_ended, self._is_paused = True, False
         self._wake()
 
     def data_received(self, data: bytes) -> None:
+        self._has_received = True
         while data and self.response is None:  # Frames may come together with the last line of the handshake.
             line, end, data = data.partition(b"\n")
             super().data_received(line + end)

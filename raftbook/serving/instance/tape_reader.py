@@ -7,16 +7,18 @@ majority had the same. So whatever contradicts them later is a fault of the tape
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
 from structlog import get_logger
 
 from raftbook.client import RaftbookClient
+from raftbook.client.transport.silence import Moment
 from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
+from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import (
     NoQuorumError,
@@ -64,8 +66,8 @@ class Fill(NamedTuple):
 class TapeReader:
     """`feed` and `delivery` serve the `books`, which are None until the first have a majority.
 
-    `url` is the node that sends the tape. Without one, `lost` is the time of the loss, by the loop and by the wall
-    clock, and `problem` says why. `suspects` are own fills that the books lack.
+    `url` is the node that sends the tape. Without one, or while it is silent, `lost` is the time from which the books
+    may be out of date, and `problem` says why. `suspects` are own fills that the books lack.
     """
 
     def __init__(self, client: RaftbookClient, voters: Callable[[], Voters]) -> None:
@@ -73,7 +75,7 @@ class TapeReader:
         self.feed = Feed(Exchange(), 0, events_kept=EVENTS_KEPT)
         self.delivery = Delivery(lambda: self.feed, Slices())
         self.url: str | None = None
-        self.lost: tuple[float, int] | None = None
+        self.lost: Moment | None = None
         self.problem: str | None = None
         self.is_refuted = False
         """Whether the books must be replaced."""
@@ -143,7 +145,9 @@ class TapeReader:
                 self._following = None
             error = None if following.cancelled() else following.exception()
             failures = failures + 1 if self.url is None else 0
-            self.url, self.lost = None, self.lost or (asyncio.get_running_loop().time(), time.time_ns())
+            # A node that says `stale` has been cut off for some seconds already.
+            age_s = LEAST_STALE_AFTER_S if isinstance(error, ProblemError) and error.code == "stale" else 0.0
+            self.url, self.lost = None, self.lost or Moment.ago(age_s)
             if error is not None:
                 self._take_failure(url, error)
             if failures >= MOST_FAILURES:
@@ -202,6 +206,7 @@ class TapeReader:
             self._following = asyncio.current_task()
             self._unchecked_fills.clear()  # This node tells them again.
             await connection.send({"op": "ping"})  # A stale node says so before it answers.
+            connection.watch_silence(partial(self._mark_silent, url))
             subscribing = asyncio.create_task(self._subscribe_accounts(connection))
             try:
                 while True:
@@ -225,6 +230,9 @@ class TapeReader:
                     await asyncio.sleep(0)  # Local clients get their turns while messages queue.
             finally:
                 subscribing.cancel()
+
+    def _mark_silent(self, url: str, heard: Moment) -> None:
+        self.lost, self.problem = self.lost or heard, f"{url} does not answer"
 
     def _take_tape(self, books: Books, update: Update) -> None:
         for result in books.take(update):
@@ -343,7 +351,7 @@ async def _next(connection: StreamConnection) -> Mapping[str, object]:
     elif kind == "error":
         raise problem_of_message(message)
     elif kind in ("stale", "server_shutdown"):
-        raise ProblemError(503, "no_quorum", "the node stops, or is cut off from the majority")
+        raise ProblemError(503, str(kind), "the node stops, or is cut off from the majority")
     return message
 
 

@@ -34,14 +34,16 @@ class Streams(NamedTuple):
     services: dict[str, MemoryNode]
     first_nodes: dict[str, AsyncExitStack]
     url: str
+    listeners: list
 
 
 @pytest.fixture
 async def streams():
     async with AsyncExitStack() as opened:
-        services, first_nodes, shards = {}, {}, []
+        services, first_nodes, shards, all_listeners = {}, {}, [], []
         for name, symbols in SYMBOLS.items():
             listeners = free_listener(), free_listener()
+            all_listeners += listeners
             urls = tuple(url_of(listener) for listener in listeners)
             services[name] = MemoryNode(make_config(*(url.removeprefix("http://") for url in urls)))
             app = NodeApp(services[name])
@@ -54,7 +56,7 @@ async def streams():
         opened.push_async_callback(app.aclose)
         async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as http:
             await add_instruments(http)
-        yield Streams(services, first_nodes, await opened.enter_async_context(serve(app)))
+        yield Streams(services, first_nodes, await opened.enter_async_context(serve(app)), all_listeners)
 
 
 async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(streams):
@@ -67,6 +69,20 @@ async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(stream
     async with asyncio.timeout(10):
         while any(service.state.exchange.orders() for service in streams.services.values()):  # noqa: ASYNC110
             await asyncio.sleep(0.005)
+
+
+async def test_a_live_book_is_stale_throughout_a_long_outage_of_its_shard_and_then_returns(streams):
+    async with RaftbookClient(streams.url) as client, client.local_book("BETA") as book:
+        for listener in streams.listeners:
+            listener.cut(refuse=True)
+        await asyncio.sleep(5)
+        assert book.stale_since is not None
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(book.changed(), 70)
+        for listener in streams.listeners:
+            listener.heal()
+        await asyncio.wait_for(book.changed(), 5)
+        assert book.stale_since is None
 
 
 async def test_orders_that_a_shard_has_not_canceled_are_logged(streams):

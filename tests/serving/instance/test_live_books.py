@@ -1,0 +1,58 @@
+"""A live book at an instance says when it is stale, and outlasts the faults of the venue."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from tests.support.silent_links import silenced
+
+
+@pytest.fixture
+async def instance(venue):
+    return await venue.instance()
+
+
+@pytest.fixture
+async def book(instance):
+    async with instance.client.local_book("ACME") as book:
+        yield book
+
+
+@pytest.mark.parametrize("silent", ["node", "instance"])
+async def test_a_silence_marks_the_book_and_closes_no_connection(instance, book, silent):
+    source = instance.source
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(book.changed(), 6)
+    with silenced(instance.auditor._client, source) if silent == "node" else silenced(instance.client, instance.url):
+        await asyncio.sleep(4.5)
+        assert book.stale_since is not None
+    await asyncio.sleep(3)
+    assert (book.stale_since, book.resumptions, instance.source) == (None, 0, source)
+
+
+async def test_the_instance_leaves_a_node_that_stays_silent(instance, book):
+    source = instance.source
+    with silenced(instance.auditor._client, source):
+        await asyncio.sleep(12)
+        assert instance.source not in (source, None)
+        assert book.stale_since is None
+
+
+async def test_the_book_is_marked_as_soon_as_the_nodes_say_that_they_are_stale(venue, book, monkeypatch):
+    monkeypatch.setattr(type(venue.leader), "stale_since", property(lambda _: 1))
+    await asyncio.sleep(0.6)
+    assert book.stale_since is not None
+
+
+async def test_the_book_returns_after_a_long_outage(venue, book):
+    for listener in venue.listeners.values():
+        listener.cut(refuse=True)
+    venue.enter("bob buy 1 ACME @ 99 id=meanwhile")
+    await asyncio.sleep(70)
+    assert book.stale_since is not None
+    for listener in venue.listeners.values():
+        listener.heal()
+    await asyncio.sleep(5)
+    assert (len(book.bids), book.stale_since) == (1, None)
