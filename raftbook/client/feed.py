@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from raftbook.client.documents import FeedMessage
 
 RECONNECT_TIMEOUT_S: Final = 60.0
-"""How long a feed that has lost its connection looks for another node."""
+"""The default time limit for finding another node after a lost connection."""
 STEADY_S: Final = 10.0
 """A connection that lasted this long counts as good, even without a message, since the market may be quiet. A node
 needs less time to answer that it has not applied the sequence to resume from."""
 CONNECTION_PATIENCE_S: Final = 3.0
 """A feed is stale after this time without a node, counted from the last data that it received."""
 FRESH_NODE_PATIENCE_S: Final = 1.0
-"""The same, if the node said that it is cut off from the majority. Its prices are then some seconds old already."""
+"""The time to find another node after one said `stale`. It is short, since the prices are seconds old already."""
 _SIGNATURE_CODES: Final = ("signature_invalid", "timestamp_outside_window", "replayed")
 _UPSTREAM_CODES: Final = ("unreachable", "shard_unreachable")
 """An instance or a shard gateway ends a subscription with these if it reaches no node."""
@@ -59,7 +59,7 @@ class Feed:
     problem: str | None
     """Why no node sends the feed."""
     resumptions: int
-    """How often the feed resumed on another connection."""
+    """The number of times that the feed resumed on another connection."""
 
     def __init__(
         self,
@@ -82,17 +82,17 @@ class Feed:
         self._has_begun = False
         self._was_connected = False
         self._lacked_cluster_id = False
-        """The client knew no id of its cluster when the last connection was opened."""
+        """True if the client did not know its cluster's id when the last connection was opened."""
         self._is_closed = False
         self._checks_loop = True
-        """False if only a task of the feed's own loop reads it. In Python 3.11, each check is a system call."""
+        """Whether each read checks that it runs on the feed's loop. A live book skips this system call of 3.11."""
         self._losses = 0
         """Lost connections in a row, without a message or STEADY_S between them."""
         self._lost_at = 0.0
         self._subscribed_at: float | None = None
         """The time of the subscription on the last connection."""
         self._asked_pause_s = 0.0
-        """How long a node asked the client to wait."""
+        """The pause before the next attempt that a node asked for with `retry_after_s`."""
         self._freshness = FeedFreshness()
         self._is_at_stale_node = False
         self._awaits_snapshot = False
@@ -328,7 +328,7 @@ class Verdict(Enum):
     """A message before it is missing."""
 
 
-_NEXT: Final = Verdict.NEXT  # Looking up a member is slow.
+_NEXT: Final = Verdict.NEXT  # Looking up an enum member is slow.
 
 
 class Continuity:
@@ -412,7 +412,7 @@ class FeedFreshness:
             self._change(since)
 
     def confirm(self) -> None:
-        """The node that sends the feed is in contact with the majority."""
+        """Marks the feed as up to date: its node is in contact with the majority."""
         self._forget_doubt()
         if self.stale_since is not None:
             self._change(None)

@@ -144,7 +144,7 @@ class LocalBook:
             self.indication = {"quantity": nothing, "imbalance_quantity": nothing}
 
     def _change(self, message: Any) -> None:
-        """Takes the levels or orders in a snapshot or update."""
+        """Applies the levels or orders of a snapshot or update."""
         if self._level3 is None:
             for name, levels in (("bids", self._level2.bids), ("asks", self._level2.asks)):
                 for price, quantity in message.get(name, ()):
@@ -177,7 +177,7 @@ class LocalBook:
 
 
 def _decimals(text: str) -> int:
-    """All prices of an instrument have the same number of decimals, and so do all quantities."""
+    """Counts the decimals. All prices of an instrument have the same number of them, and so do all quantities."""
     return len(text.partition(".")[2])
 
 
@@ -193,7 +193,7 @@ class _Same:
 
 
 def same_as(source: str) -> Any:
-    """An attribute that the object in the attribute `source` has under the same name."""
+    """Returns a descriptor that reads the attribute of the same name from `self.<source>`."""
     return _Same(source)
 
 
@@ -214,7 +214,7 @@ class LiveBook(LocalBook):
     problem: str | None = same_as("_feed")
     """Why no node updates the book."""
     resumptions: int = same_as("_feed")
-    """How often the book's feed resumed on another connection."""
+    """The number of times that the book's feed resumed on another connection."""
 
     def __init__(self, symbol: str, feed: Feed) -> None:
         super().__init__(symbol)

@@ -44,7 +44,7 @@ class Authenticator:
     def __init__(self, api_key: str | None) -> None:
         self._key: ApiKey | None = None
         self._bearer: str | None = None
-        """What is sent as it is."""
+        """A read key or join token. It is sent as a bearer token, without a signature."""
         if api_key is not None and api_key.strip().startswith(PREFIX):
             self._bearer = parse_token(api_key).bearer
         elif api_key is not None:
@@ -172,7 +172,7 @@ class ClusterClock:
             self._ahead_ns = int(told) - steady_ns()
 
     def executed(self, sent_at_ns: int, log_time_ns: int) -> None:
-        """A command was sent at `sent_at_ns` by this clock, and executed at `log_time_ns`, which was later."""
+        """Corrects the clock from a report: the execution at `log_time_ns` came after the sending at `sent_at_ns`."""
         if self._ahead_ns is not None and sent_at_ns > log_time_ns:
             self._ahead_ns = min(self._ahead_ns, log_time_ns - steady_ns())
         self.has_passed(log_time_ns)

@@ -53,10 +53,10 @@ class StreamEndedError(RaftbookError):
 
 
 class StreamConnection:
-    """With `is_binary`, orders go in binary, and all other messages in JSON."""
+    """One WebSocket to a node. With `is_binary`, orders go in binary, and all other messages in JSON."""
 
     home: Home | None = None
-    """Where its socket works. None without a socket."""
+    """The event loop and process that own the socket. None without a socket."""
 
     def __init__(self, url: str, websocket: WebSocket, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
@@ -188,9 +188,10 @@ async def open_connection(
     pings: bool = True,
     retries: int = SIGNING_RETRIES,
 ) -> StreamConnection:
-    """Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed.
+    """Opens an authenticated WebSocket to the node at `url`.
 
     It signs again up to `retries` times: once for another node, and once for another clock.
+    Raises UnreachableError or ProblemError, and StreamEndedError if the client is closed.
     """
     from websockets import exceptions as errors  # noqa: PLC0415 (as above)
     from websockets.asyncio.client import connect  # noqa: PLC0415 (as above)

@@ -1,4 +1,4 @@
-"""A WebSocket that cuts its own messages out of what it reads (RFC 6455, section 5).
+"""A WebSocket client with its own parser for incoming frames (RFC 6455, section 5).
 
 The library takes several times longer to find a small message than the client takes to decode it. It still does all
 else: the handshake, sending, pings and closing. An invalid frame ends the connection.
@@ -15,7 +15,7 @@ from websockets.exceptions import ConcurrencyError
 from websockets.frames import CloseCode
 
 MAX_MESSAGE_BYTES: Final = 64 << 20
-"""Far more than a book of a million orders needs."""
+"""The size limit of a message. It is far more than a book of a million orders needs."""
 MAX_UNREAD: Final = 16
 """If more messages wait when new data comes, the socket is not read until fewer wait."""
 _FINAL: Final = 0x80
@@ -34,7 +34,7 @@ _LENGTH_OF_64_BITS: Final = 127
 
 
 class WebSocket(ClientConnection):
-    """Use `wait` and `take` in place of `recv`. It supports no extensions."""
+    """Queues incoming messages. Use `wait` and `take` in place of `recv`. It supports no extensions."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -42,7 +42,7 @@ class WebSocket(ClientConnection):
         self._has_received = True
         self._partial = bytearray()
         self._needed = 0
-        """The size from which `_partial` is worth another look."""
+        """The size of the incomplete frame in `_partial`, or 0 if it is not known yet."""
         self._fragments = bytearray()
         self._is_text = False
         self._expected = _FIRST_FRAMES
@@ -104,7 +104,7 @@ class WebSocket(ClientConnection):
         self._wake()
 
     def _read_frames(self, data: bytes) -> int:
-        """Returns where the last whole frame ends. Raises an error of _CLOSE_CODES for an invalid frame."""
+        """Parses all whole frames, and returns where they end. An invalid frame raises an error of _CLOSE_CODES."""
         at, size, self._needed = 0, len(data), 0
         while (begin := at + 2) <= size and not self._has_ended:
             kind, length = data[at], data[at + 1]

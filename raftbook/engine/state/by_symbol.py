@@ -10,7 +10,7 @@ _Default = TypeVar("_Default")
 
 
 class BySymbol(Mapping[str, _T]):
-    """`find` returns None for an unknown symbol. Each iteration calls `on_walk` first."""
+    """Looks values up with `find`, which returns None for an unknown symbol. Each iteration calls `on_walk` first."""
 
     __slots__ = ("_find", "_on_walk", "_symbols")
 

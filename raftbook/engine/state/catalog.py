@@ -36,7 +36,7 @@ _MOST_UNPACKED: Final = 64
 
 @final
 class Catalog:
-    """`stored` has every book or archived row by symbol, and `live` the live books. Both are in listing order.
+    """All instruments by symbol, in listing order. `stored` has every book or archived row, `live` the live books.
 
     `waiting` is a heap of the ended books: the `kept_until`, the place and the symbol of each.
 
@@ -78,7 +78,7 @@ class Catalog:
         self.waiting: list[tuple[int, int, str]] = []
         self.questions: dict[str, list[str]] = {}
         self.wordings: dict[str, Wording] = {}
-        """By question. A yes/no question is entered here before its contract is added."""
+        """The wording of each question. A yes/no question is entered here before its contract is added."""
         self.ended_markets: dict[tuple[str, str], list[tuple[int, str]]] = {}
         self.fee_accounts: dict[str, None] = {}
         self.base_assets: dict[str, None] = {}
@@ -91,7 +91,7 @@ class Catalog:
 
     @property
     def ended_count(self) -> int:
-        """How many instruments are ended or archived."""
+        """The number of ended and archived instruments."""
         return len(self.stored) - len(self.live)
 
     def count_walk(self) -> None:
@@ -103,7 +103,7 @@ class Catalog:
         return [book for book in self.stored.values() if isinstance(book, OrderBook)]
 
     def find(self, symbol: str) -> OrderBook | None:
-        """Within one entry, an archived book is always the same object. O(1)."""
+        """Returns the symbol's book, or None. Within one entry, an archived book is always the same object. O(1)."""
         book = self.live.get(symbol)
         if book is not None:
             return book
@@ -126,7 +126,7 @@ class Catalog:
         return book
 
     def instrument(self, symbol: str) -> Instrument | None:
-        """O(1). For an archived one, this is much faster than `find`."""
+        """Returns the symbol's instrument, or None. O(1). For an archived one, this is much faster than `find`."""
         stored = self.stored.get(symbol)
         if stored is None:
             return None
@@ -149,14 +149,14 @@ class Catalog:
         return stored.sequence if isinstance(stored, OrderBook) else decode_archived(stored).sequence
 
     def add(self, instrument: Instrument, place: int) -> OrderBook:
-        """Returns the live book of a new instrument."""
+        """Adds an instrument, and returns its new live book."""
         book = OrderBook(instrument, place, self._tape)
         self.stored[book.symbol] = self.live[book.symbol] = book
         self.set_instrument(book, instrument)
         return book
 
     def add_archived(self, packed: bytes, row: ArchivedRow) -> None:
-        """Add a row of a snapshot."""
+        """Adds an archived instrument from a snapshot, without unpacking its book."""
         instrument = row.instrument
         self.stored[instrument.symbol] = packed
         self._index(instrument)
@@ -215,7 +215,7 @@ class Catalog:
             insort(markets, (place, instrument.symbol))
 
     def retire(self, book: OrderBook, kept_until: int) -> None:
-        """A live book becomes an ended one."""
+        """Moves a live book to the ended ones, where it stays until `kept_until`."""
         del self.live[book.symbol]
         self._registry.forget_symbol(book.symbol)
         if book.has_traded:

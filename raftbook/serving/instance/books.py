@@ -1,4 +1,4 @@
-"""The mirror and the blocks of an instance, as the messages of the channel `tape` move them. Pure."""
+"""Applies the messages of the channel `tape` to an instance's order books and block hashes. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.snapshot_rows import Natural
 
 TRADES_KEPT: Final = 200_000
-"""How many of the latest trades are kept, to compare own fills with them."""
+"""The number of recent trades that are kept, to compare own fills with them."""
 
 _MessageT = TypeVar("_MessageT")
 
@@ -52,7 +52,7 @@ class Update(Struct, frozen=True):
 
 
 def read_message(message: Mapping[str, object], kind: type[_MessageT]) -> _MessageT:
-    """Raises UnreadableTapeError."""
+    """Converts a message of the tape to `kind`. Raises UnreadableTapeError."""
     try:
         return msgspec.convert(message, kind)
     except msgspec.ValidationError as error:
@@ -60,14 +60,14 @@ def read_message(message: Mapping[str, object], kind: type[_MessageT]) -> _Messa
 
 
 class Witness(NamedTuple):
-    """What a voter has signed: the digest of its books at a log index."""
+    """The digest of a voter's books at a log index, as that voter has signed it."""
 
     log_index: int
     digest: str
 
 
 class Breach(NamedTuple):
-    """Why the mirror has stopped, and the block in which it did. `entries` are those of the block, after `chain`."""
+    """The error that stopped the mirror, and its block. `entries` are the block's entries after the hash `chain`."""
 
     error: TapeError
     block: int
@@ -76,14 +76,14 @@ class Breach(NamedTuple):
 
 
 class Books:
-    """`index` is the log index that they have reached. After a `breach`, only the blocks follow the tape.
+    """An instance's order books and blocks at the log index `index`. After a `breach`, only the blocks follow the tape.
 
     `witnesses` are compared with the books when these reach their log index. Their voters then move to `agree` or to
     `differ`. `agreed_index` is the log index at which the last of them was compared. Fills count only after it.
     """
 
     def __init__(self, first: Snapshot) -> None:
-        """Raises TapeError."""
+        """Builds the books from the tape's snapshot. Raises TapeError."""
         try:
             self.blocks = Blocks(tree_of(first.size, first.edge), first.chain, first.second)
         except ValueError as error:
@@ -97,12 +97,12 @@ class Books:
         self.agree: list[str] = []
         self.differ: list[str] = []
         self._trades: OrderedDict[int, tuple[bytes, Instrument, int]] = OrderedDict()
-        """Each with its block."""
+        """Recent trades by id: the encoded trade, its instrument and its block."""
         self._found: dict[int, set[str]] = {}
         """By trade: the accounts whose fills were counted."""
         self._new_trades: Counter[int] = Counter()
         self._new_fills: Counter[int] = Counter()
-        """Both by block, until `take_counts`."""
+        """These two count trades and own fills by block, until `take_counts` removes them."""
         self._open_block: tuple[bytes, list[Entry]] = (first.chain, [])
 
     def take(self, update: Update) -> list[EntryResult]:
@@ -145,7 +145,7 @@ class Books:
         return result
 
     def hear_witnesses(self, up_to: int) -> None:
-        """Compares the books, which are those of this log index, with each witness up to it."""
+        """Compares the books with each witness up to the log index `up_to`. The books must be at that index."""
         due = [voter for voter, witness in self.witnesses.items() if witness.log_index <= up_to]
         if due:
             self.agreed_index = up_to
@@ -154,7 +154,7 @@ class Books:
                 (self.agree if self.witnesses.pop(voter).digest in digests else self.differ).append(voter)
 
     def count_fill(self, account: str, fill: Mapping[str, object]) -> None:
-        """Takes a fill that the books do not lack. It counts if it was compared, and once, although nodes repeat it."""
+        """Counts a fill that `lacks` has found on the tape. Each counts once, although nodes repeat fills."""
         trade_id = int(str(fill["trade_id"]))
         if int(str(fill["log_index"])) > self.agreed_index and trade_id in self._trades:
             found = self._found.setdefault(trade_id, set())
@@ -168,7 +168,7 @@ class Books:
         return sum(count for block, count in trades.items() if block >= first), sum(fills)
 
     def lacks(self, fill: Mapping[str, object]) -> bool:
-        """Whether a trade of the checked period is not on the tape as `fill` tells it. The books have its log index."""
+        """Whether the tape lacks or contradicts a fill of the checked period. The books must have reached its index."""
         trade_id, log_index = (str(fill.get(name)) for name in ("trade_id", "log_index"))
         if not all(number.isdecimal() and len(number) < 20 for number in (trade_id, log_index)):
             return True

@@ -1,4 +1,4 @@
-"""Gets books that a majority of the voters has, and then the tape, from one node after the other.
+"""Keeps an instance's books up to date from the tape of one node, and moves to another node if that one fails.
 
 The first books come from one node. The voters sign a digest of theirs, and the instance uses the books only once a
 majority had the same. So whatever contradicts them later is a fault of the tape.
@@ -40,23 +40,23 @@ from raftbook.serving.server.formats.slices import Slices
 _log = get_logger()
 
 EVENTS_KEPT: Final = 100_000
-"""How far back local subscribers can resume."""
+"""The number of recent events from which local subscribers can resume."""
 ENDED_KEPT: Final = 200
-"""How many of the books that ended last are kept, besides those with a subscriber. Their results often come later."""
+"""The number of recently ended books to keep, besides those with a subscriber. Their results often come later."""
 MOST_ACCOUNTS: Final = 50
 """The most accounts whose fills are compared with the tape. Further accounts get a warning."""
 MOST_FILLS: Final = 100_000
 """The most fills that may wait for the tape, or for the auditor. The tape reader leaves a node that sends more."""
 WITNESS_S: Final = 5.0
-"""How long a voter may take to sign its books."""
+"""The time limit for a voter to sign its books."""
 BOOKS_S: Final = 30.0
-"""How long a node may take to send books that a majority has."""
+"""The time limit for a node to send books that a majority has."""
 MOST_FAILURES: Final = 3
 """After so many failures in a row, the tape reader no longer prefers the node that fetches the signatures."""
 
 
 class Fill(NamedTuple):
-    """An own trade, as the node at `url` has `told` it on the channel `orders`."""
+    """A trade of a watched account. `told` is the event that the node at `url` sent on the channel `orders`."""
 
     url: str
     account: str
@@ -64,7 +64,7 @@ class Fill(NamedTuple):
 
 
 class TapeReader:
-    """`feed` and `delivery` serve the `books`, which are None until the first have a majority.
+    """Follows the tape. `feed` and `delivery` serve the `books`, which are None until a majority has confirmed them.
 
     `url` is the node that sends the tape. Without one, or while it is silent, `lost` is the time from which the books
     may be out of date, and `problem` says why. `suspects` are own fills that the books lack.
@@ -81,15 +81,15 @@ class TapeReader:
         """Whether the books must be replaced."""
         self.suspects: deque[Fill] = deque()
         self.on_new_books: Callable[[], None] = lambda: None
-        """Must end the subscriptions at `delivery` whose symbols the new books lack."""
+        """Called after the books were replaced. It must end the subscriptions to symbols that the new books lack."""
         self._client = client
         self._voters = voters
         self._accounts: dict[str, None] = {}
         self._unchecked_fills: deque[Fill] = deque()
         self._following: asyncio.Task[None] | None = None
-        """The task that moves the `books`. It is None while new ones are taken."""
+        """The task that applies the tape to the `books`. It is None while new books are fetched."""
         self._fills_after = 0
-        """Fills resume from before the last message of the tape, since they may arrive after it."""
+        """The log index from which fills resume. It lies before the last tape message, since fills may come later."""
         self._moved = asyncio.Event()
         self._has_new_account = asyncio.Event()
 
@@ -103,7 +103,7 @@ class TapeReader:
 
     @property
     def accounts(self) -> list[str]:
-        """Those whose fills are compared with the tape."""
+        """The accounts whose fills are compared with the tape."""
         return [*self._accounts][:MOST_ACCOUNTS]
 
     def has_book(self, symbol: str) -> bool:
@@ -248,7 +248,7 @@ class TapeReader:
     # New books.
 
     async def _adopt(self, url: str, connection: StreamConnection) -> Books:
-        """Follows the tape from these books until a majority of the voters has had the same. Then it serves them."""
+        """Reads a snapshot, and applies the tape until a majority of the voters confirms it. Then serves the books."""
         first, voters = read_message(await _next_of_tape(connection), Snapshot), self._voters()
         books = Books(first)
         if (fetcher := self._fetcher()) is None:
@@ -278,7 +278,7 @@ class TapeReader:
         return books
 
     async def _witness(self, url: str, books: Books, **whose: str) -> dict[str, Witness]:
-        """Maps each voter that has signed this node's answer to what it has signed. Empty without such an answer."""
+        """Asks a node for a signed digest of its books. Returns it by signer, or nothing without a valid answer."""
         name, at_least = "live_books" if books.mirror.began_live else "books", books.index
         with suppress(RaftbookError, TimeoutError, KeyError, ValueError):
             async with asyncio.timeout(WITNESS_S):
@@ -336,7 +336,7 @@ class TapeReader:
 
 
 def problem_text(error: BaseException) -> str:
-    """Leaves out the client's advice to start a node, which a participant cannot do."""
+    """Returns the error's text without the client's advice to start a node, which a participant cannot do."""
     return str(error).partition(";")[0] if isinstance(error, UnreachableError) else str(error) or "no answer in time"
 
 

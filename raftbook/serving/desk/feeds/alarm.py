@@ -13,10 +13,10 @@ class Alarm:
     def __init__(self) -> None:
         self._timer: asyncio.Handle | None = None
         self._due_at = inf
-        """Not asked of the timer: uvloop's has no `when` if it is due within half a millisecond."""
+        """The alarm's time. uvloop's timer has no `when` if it is due within half a millisecond."""
 
     def set(self, due_at: float, action: Callable[[], None]) -> None:
-        """`due_at` is a time of the loop. Nothing changes if the alarm is set to an earlier one."""
+        """Schedules `action` for the loop time `due_at`, unless the alarm is set to that time or an earlier one."""
         if due_at < self._due_at:
             self.cancel()
             self._due_at = due_at

@@ -38,22 +38,22 @@ from raftbook.serving.server.formats.slices import Items, Slices, pieces_of
 from raftbook.vocabulary.events import Trade
 
 REST: Final = 2
-"""At most a third of the loop's time goes into delivery."""
+"""The pause after a delivery, as a multiple of its duration. So delivery takes at most a third of the loop's time."""
 SLICE_S: Final = 0.005
 """After this time, a delivery goes on with its other groups in the next turn of the loop."""
 STEP_EVENTS: Final = 1_000
 """A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
 MERGED_STEP_EVENTS: Final = 10_000
-"""The same if the updates of an interval are merged. With more events, an interval has several updates."""
+"""The events per step if the updates of an interval are merged. With more events, an interval has several updates."""
 STEP_TAPE_BYTES: Final = 1 << 17
-"""The same for the tape. Its subscriber gets the next step only when it has read the earlier ones."""
+"""The bytes per step of the tape. Its subscriber gets the next step only when it has read the earlier ones."""
 HISTORY_WAIT_S: Final = 5.0
-"""How long a snapshot waits for the trades of an archived book."""
+"""The time limit for a snapshot to get the trades of an archived book."""
 AHEAD_WAIT_S: Final = 5.0
-"""How long a subscriber that is ahead of this node waits for it to catch up."""
+"""The time limit for this node to catch up with a subscriber that is ahead of it."""
 
 OldTrades = Callable[[str, int, float], Awaitable[tuple[list[Trade], int]]]
-"""Asks the history, as `latest_trades` in archived_trades.py. An instance has no history."""
+"""Reads trades from the history, like `latest_trades` in archived_trades.py. An instance has no history."""
 
 
 class MessageChannel(Protocol):
@@ -66,13 +66,13 @@ class MessageChannel(Protocol):
     def key(self) -> tuple[str, ...]: ...
     def head(self, feed: Feed) -> int: ...
     def size(self, feed: Feed) -> int:
-        """How many orders or levels a snapshot looks at."""
+        """Returns the number of orders or levels that a snapshot reads."""
 
     def snapshot(self, feed: Feed) -> Snapshot | Iterator[bytes]:
-        """Only an OwnFormat makes bytes: the pieces of one message. The state is read before the first one comes."""
+        """Returns a snapshot. An OwnFormat yields it as pieces of bytes, and reads the state before the first piece."""
 
     def messages_after(self, feed: Feed, position: int, /) -> Sequence[object] | None:
-        """None if the feed no longer has everything after `position`. Then `snapshot` is sent."""
+        """Returns the messages after `position`, or None if the feed no longer has them. Then `snapshot` is sent."""
 
 
 @runtime_checkable
@@ -80,7 +80,7 @@ class EntryChannel(Protocol):
     """A channel whose positions are log indexes, and that can tell some entries without the later ones."""
 
     def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
-        """`entries` are the next ones after `position`. There is at least one."""
+        """Returns the messages for `entries`, which directly follow `position`. There is at least one."""
 
 
 @runtime_checkable
@@ -90,7 +90,7 @@ class UpdateChannel(Protocol):
     @property
     def symbol(self) -> str: ...
     def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
-        """`updates` are the next ones after `position`. There is at least one."""
+        """Returns the messages for `updates`, which directly follow `position`. There is at least one."""
 
 
 @runtime_checkable
@@ -124,17 +124,17 @@ class Bundle(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Subscription:
-    """The subscriber has everything up to `position`."""
+    """One connection's subscription to a channel. It has been sent everything up to `position`."""
 
     outlet: Outlet
     group: Group
     position: int
     client: str
-    """Whose turns it takes."""
+    """The client whose share of the loop's time its work uses."""
     waiting: asyncio.TimerHandle | asyncio.Task[None] | None = None
     """Set while it catches up, or while it is ahead of this node."""
     untold: object = None
-    """What a DeferringChannel still owes it of the updates up to `position`."""
+    """The part of the updates up to `position` that a DeferringChannel has not sent yet."""
 
     @property
     def lacks_snapshot(self) -> bool:
@@ -153,11 +153,11 @@ class Group:
         """All `members` have everything up to this sequence."""
         self.members: dict[Subscription, None] = {}
         self.joining: dict[Subscription, None] = {}
-        """Subscriptions that are `waiting` catch up. The others wait for a snapshot."""
+        """Subscriptions that are not members yet. Those with `waiting` catch up; the others wait for a snapshot."""
         self.writing: asyncio.Task[None] | None = None
-        """Writes the snapshot for them."""
+        """The task that encodes the snapshot for the `joining` subscriptions."""
         self.latest_snapshot: tuple[int, list[bytes]] | None = None
-        """For others that join a market's channel at the same position."""
+        """The last snapshot and its position, cached for others that join a market's channel at the same position."""
         self._made_up_to = 0
         self._of_symbol: MarketChannel | UpdateChannel | None = (
             channel if isinstance(channel, MarketChannel | UpdateChannel) else None
@@ -183,7 +183,7 @@ class Group:
         return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
 
     def events_after(self, feed: Feed, position: int) -> int:
-        """How many events a subscriber at `position` has to hear of. May stop counting beyond those of a step."""
+        """Counts the events that a subscriber at `position` lacks. May stop counting beyond those of a step."""
         if isinstance(self.channel, TapeChannel):
             found = feed.tapes.after(position, STEP_TAPE_BYTES)
             return 0 if found is None else STEP_EVENTS + 1 if found[1] else len(found[0])
@@ -214,7 +214,7 @@ class Group:
         return None if bundle is None else (bundle, self.channel.head(feed))
 
     def _updates_of_step(self, feed: Feed, symbol: str, position: int) -> list[FeedUpdate]:
-        """Empty if the feed no longer has them."""
+        """Returns one step of updates after `position`, or none if the feed no longer has them."""
         updates = feed.updates_after(symbol, position) or []
         return updates[: bisect_left(updates, position + self._step_events, key=_last_sequence) + 1]
 
@@ -441,7 +441,7 @@ class Delivery:
                 _end(subscription, error)
 
     async def _write_old_trades(self, group: Group, channel: MarketChannel, old_trades: OldTrades) -> None:
-        """If the history is behind, the snapshot says that trades are missing. The connection's other work goes on."""
+        """Sends a snapshot of trades from the history, in the background. It says if the history lacks some."""
         try:
             found = await old_trades(channel.symbol, TRADES_IN_SNAPSHOT, HISTORY_WAIT_S)
         except NotReadyError:
@@ -452,7 +452,7 @@ class Delivery:
         group.latest_snapshot = None  # The history may know more for the next subscriber.
 
     def _send_snapshot(self, group: Group, head: int, pieces: list[bytes]) -> None:
-        """Sends it to all who wait for it, and then the updates since."""
+        """Sends the snapshot to all subscribers that wait for it, and then the updates since."""
         size_bytes = sum(map(len, pieces))
         if isinstance(group.channel, MarketChannel):
             group.latest_snapshot = head, pieces
@@ -531,7 +531,7 @@ class Delivery:
         self._deliver_slice(0.0, inf)
 
     def _deliver_slice(self, used_s: float, next_due_at: float) -> None:
-        """The earlier slices of this delivery took `used_s`, and the first of their intervals ends at `next_due_at`."""
+        """Serves groups for one slice. Earlier slices took `used_s`, and their first interval ends at `next_due_at`."""
         loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
         began_at, until = loop.time(), time.perf_counter() + SLICE_S
         touched: list[Outlet] = []
@@ -599,7 +599,7 @@ def _accounts_after(feed: Feed, index: int) -> set[str] | None:
 
 
 async def _has_read(outlet: Outlet) -> None:
-    """The server ends a connection that reads nothing for long, and that cancels this wait."""
+    """Waits until at most one step is unread. The server ends a connection that stops reading, and so this wait."""
     while outlet.socket.buffered_bytes > STEP_TAPE_BYTES:  # noqa: ASYNC110 (no event tells it)
         await asyncio.sleep(SLICE_S)
 

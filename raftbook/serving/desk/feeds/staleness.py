@@ -1,4 +1,4 @@
-"""What a node that is cut off from the majority tells its subscribers: its prices may be out of date.
+"""Tells the subscribers of a node that is cut off from the majority that its prices may be out of date.
 
 Subscribers are told, and their connections are closed, so that they continue at another node. A client that connects to
 a stale node is told first and is then served, since perhaps no node is fresh. After a while its connection is closed
@@ -22,10 +22,10 @@ SPREAD_S: Final = 1.0
 """Connections close over this time, so that not all subscribers move to the next node at once."""
 SHORTEST_STAY_S: Final = 12.0
 LONGEST_STAY_S: Final = 20.0
-"""How long a new subscriber may stay at a stale node. The Python client gives up after several connections
+"""The time for which a new subscriber may stay at a stale node. A Python feed gives up after several connections
 in a row that lasted less than 10 s."""
 ANSWERS_S: Final = 10.0
-"""How much longer a connection may stay open to get answers that are still due."""
+"""The extra time for which a connection may stay open to get answers that are still due."""
 
 
 @dataclass(slots=True)
@@ -47,7 +47,7 @@ class StaleNotices:
         self._timer: asyncio.TimerHandle | None = None
 
     def subscribing(self, outlet: Outlet, subscriptions: Sized, tell: Callable[[int | None], None]) -> None:
-        """Call this before the first message of a subscription. `tell` gets None when prices are fresh again."""
+        """Registers a subscriber, before its first message. `tell` gets `stale_since` when it is set or cleared."""
         if outlet in self._subscribers:
             return
         self._review()
