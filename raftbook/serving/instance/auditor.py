@@ -1,6 +1,7 @@
-"""Has the voters confirm the tape once a second, and stops the instance if a majority signs something false.
+"""Checks the instance's tape against the voters' signed checkpoints, once a second.
 
-What one node says never accuses the venue. It only makes the tape reader take new books from another node.
+The instance stops with evidence if a majority signs something false. A single node's lie never counts against the
+venue: the tape reader then only reloads the books from another node.
 """
 
 from __future__ import annotations
@@ -45,15 +46,17 @@ ROUND_S: Final = 1.0
 STALE_S: Final = 10.0
 """Books are stale after this time without a confirmation."""
 UNLINKED_S: Final = 1.0
-"""They are stale after this time without a node. Moving to another node takes less."""
+"""Books are stale after this time without a connection to a node. Switching to another node takes less."""
 BEHIND_S: Final = 3.0
-"""How long the node that sends the tape may lag behind the majority."""
+"""The longest time by which the node that sends the tape may lag behind the majority."""
 OPEN_BLOCK_S: Final = 10
-"""How far the second of the open block may be from the cluster's time, after a read that must have sealed it."""
+"""If a linearizable read has not sealed the open block, and its time is further than this from the cluster's, the
+instance leaves the node that sent it.
+"""
 VOTERS_S: Final = 10.0
-"""How often the list of voters is read, and the voters prove that their checkpoints are new."""
+"""The interval for reading the list of voters, and for proving with a nonce that checkpoints are fresh."""
 HASHES_S: Final = 20.0
-"""How long a node may take to send the hashes that the instance has missed."""
+"""The timeout for fetching the missed block hashes from one node."""
 _LINEARIZABLE: Final = "linearizable"
 
 
@@ -62,7 +65,7 @@ class _Page(msgspec.Struct):
 
 
 async def _hashes_of(node: RaftbookClient, first: int, end: int) -> bytes:
-    """Those that this node shows of the blocks from `first` to before `end`."""
+    """Fetches the hashes of blocks `first` to `end` - 1 from one node, concatenated. The node may have fewer."""
     hashes = b""
     async with asyncio.timeout(HASHES_S):
         while (block := first + len(hashes) // HASH_BYTES) < end:
@@ -75,7 +78,10 @@ async def _hashes_of(node: RaftbookClient, first: int, end: int) -> bytes:
 
 
 class Auditor:
-    """`voters` is the trusted list: the folder's, or that of the user if it is newer."""
+    """Runs the tape reader, has the voters confirm its books, and stores the confirmations in the folder.
+
+    `voters` is the trusted list: the newer of the folder's list and the one `given` by the user.
+    """
 
     def __init__(self, client: RaftbookClient, folder: InstanceFolder, given: Voters | None = None) -> None:
         self.folder = folder
@@ -85,14 +91,14 @@ class Auditor:
         self._client = client
         self._given = given
         self._confirmed: tuple[float, int] | None = None
-        """When the last round with a confirmation began, by the loop and by the wall clock."""
+        """The start of the last successful round, as (event loop time, wall clock time in ns)."""
         self._recorded_books: Books | None = None
-        """The books of the last line of the record. Other books begin with an unchecked period."""
+        """The books that produced the record's last line. Reloaded books may begin with an unchecked period."""
         self._checked_trades = self._found_fills = 0
-        """Since the start, in confirmed blocks."""
+        """The numbers of trades checked and of own fills found in confirmed blocks, since the process started."""
         self._last_size = -1
         self._least_size = 0
-        """The size that the voters have last signed with a nonce. A smaller checkpoint is an old one."""
+        """The number of blocks that the voters last signed with a nonce. A checkpoint with fewer is outdated."""
         self._voters_read_at = float("-inf")
         self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
 
@@ -156,7 +162,7 @@ class Auditor:
             await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
 
     async def read_voters(self) -> None:
-        """Takes the venue's list of voters, if the trusted voters have handed over to it, or have signed it."""
+        """Fetches the venue's list of voters. Trusts it if the trusted voters have signed it, or handed over to it."""
         trusted = self._trusted()
         try:
             if self._given is not None and self.folder.voters is not None:
@@ -178,20 +184,20 @@ class Auditor:
     # A round.
 
     async def _newest(self, **parameters: str) -> Checkpoint:
-        """The checkpoint that a majority signs."""
+        """Fetches a checkpoint that a majority has signed, by default the newest."""
         checkpoint = Checkpoint.parse(await self._client.signed("/v1/checkpoint", parameters, self.voters))
         self.voters.check_cluster(checkpoint.cluster_id, "the venue's checkpoint")
         return checkpoint
 
     async def _proven_newest(self, consistency: str = _LINEARIZABLE) -> Checkpoint:
-        """A checkpoint whose signatures prove that the voters had no more blocks when they were asked."""
+        """Fetches a checkpoint signed with a new nonce, which proves that the voters had no more blocks when asked."""
         checkpoint = await self._newest(nonce=secrets.token_hex(16), consistency=consistency)
         if checkpoint.extensions.get("read") != consistency:
             raise self._misled("the voters got another request than the instance has sent")
         return checkpoint
 
     async def _checkpoint(self, known_size: int, *, insists: bool) -> Checkpoint:
-        """The newest checkpoint. It has fewer blocks than `known_size` only if the venue really has.
+        """Fetches the newest checkpoint. It returns one below `known_size` only if a nonce proves it to be fresh.
 
         A linearizable read seals an open block, and lets voters that lag catch up. `insists` asks for one at once.
         """
@@ -205,12 +211,18 @@ class Auditor:
         return signed
 
     def _misled(self, problem: str) -> NoQuorumError:
-        """If one node fetches the signatures, it may be the cause. So the next round asks all nodes."""
+        """Returns the error for a suspicious answer, and makes the next round ask all nodes directly.
+
+        The cause may be the single node that has relayed the signatures.
+        """
         self._client._doubt_fetcher()  # noqa: SLF001 (no program needs it)
         return NoQuorumError(problem)
 
     async def _confirm(self, *, insists: bool) -> None:
-        """Compares the books' tree with the newest checkpoint. Raises NoQuorumError if it confirms nothing."""
+        """Runs one round: compares the books' Merkle tree with the newest checkpoint, and records the match.
+
+        Raises NoQuorumError if it confirms nothing, and VenueFaultError if the signatures prove a fault.
+        """
         began = asyncio.get_running_loop().time(), time.time_ns()
         reader, record = self.tape_reader, self.folder.record
         books = None if reader.is_refuted else reader.books
@@ -239,7 +251,7 @@ class Auditor:
         self._confirmed, self.problem = began, None
 
     async def _record(self, books: Books, signed: Checkpoint, tree: Tree, hashes: bytes | None) -> None:
-        """Extends the record by `hashes`. Without them, it begins a new one."""
+        """Stores a confirmed checkpoint, and appends `hashes` to the record. If they are None, begins a new record."""
         record = self.folder.record
         if record is None or hashes is None:
             if record is not None:
@@ -264,7 +276,8 @@ class Auditor:
     async def _hashes_between(self, record: Record, signed: Checkpoint, blocks: Blocks) -> bytes | None:
         """The hashes that lead from the record to the checkpoint; None if the nodes no longer keep them.
 
-        They are the own ones, or else those of any node. If a majority signs hashes that do not fit, it is a fork.
+        It tries the instance's own hashes first, and then those of each node. If a majority signs hashes that do not
+        continue the record, the history has forked, and it raises VenueFaultError.
         """
         first = record.tree.size
         if signed.size <= first:
@@ -315,7 +328,10 @@ class Auditor:
         return self.folder.accuse("priority_broken", f"the confirmed tape breaks the rules: {breach.error}", files)
 
     async def _check_suspect(self) -> None:
-        """A fill that the tape lacks counts against the venue only with a receipt, and after its block is confirmed."""
+        """Investigates one fill that a node has reported, but that is missing from the tape.
+
+        The venue is at fault only if a majority signs a receipt for the fill, and the confirmed tape still lacks it.
+        """
         reader, books = self.tape_reader, self.tape_reader.books
         if not reader.suspects or books is None:
             return
@@ -343,7 +359,7 @@ class Auditor:
         fill = lines_by_name(Note.parse(receipt).text)
         self.voters.check_cluster(fill.get("cluster", ""), "the receipt")
         await asyncio.sleep(2 * ROUND_S)
-        self._least_size = (await self._proven_newest()).size  # It seals the block of the fill.
+        self._least_size = (await self._proven_newest()).size  # This linearizable read seals the fill's block.
         await self._confirm(insists=False)
         if self.tape_reader.books is books and books.breach is None and books.lacks(fill):
             assert self.folder.checkpoint is not None
@@ -351,10 +367,10 @@ class Auditor:
             files = {"receipt": receipt, "checkpoint": self.folder.checkpoint.note.format()}
             raise self.folder.accuse("fill_not_public", f"a majority signs {what}, but the tape lacks it", files)
 
-    # What the owner asks.
+    # Requests of the instance's owner.
 
     async def compare(self, other: Checkpoint) -> None:
-        """Returns if another participant's checkpoint is part of the own history.
+        """Checks that another participant's checkpoint is part of this instance's history.
 
         Raises:
             InvalidNoteError: a majority of the voters has not signed it.

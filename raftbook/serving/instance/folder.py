@@ -1,4 +1,4 @@
-"""The folder of an instance. It has only what a majority of the voters has signed, and no secret.
+"""The data folder of an instance: its *record* of the confirmed block hashes, and the signatures. It has no secret.
 
     voters       the trusted list, with its signatures and the handovers that lead to it
     checkpoint   the newest confirmed checkpoint
@@ -7,12 +7,13 @@
     evidence/    why the instance has stopped; it does not start while this has files
     earlier/N/   `blocks` and `checkpoint` of a record of N blocks that could not be continued
 
-Each line of `blocks` begins with the CRC-32 of its rest. Then comes that of the checkpoint that has confirmed it, and
-a log time. The first line goes on with the format, and the size and edge of the tree with which the record begins. Each
-later line has the next hashes. If the instance has not checked all of them, the line ends with the first checked block,
-and the log time from which on it has checked.
+Each line of `blocks` begins with three fields: the CRC-32 of the rest of the line, the CRC-32 of the checkpoint that
+confirmed it, and a log time. The first line adds the format's name, and the size and edge of the Merkle tree at which
+the record begins. Each later line adds the next hashes. If the instance has not checked all of their blocks, the line
+ends with the first checked block and its log time.
 
-Lines are synced before their checkpoint. So lines after the checkpoint are what a crash has left, and are dropped.
+Only hashes that a majority of the voters has confirmed are stored. A line is synced before its checkpoint is written.
+So lines after the checkpoint were left by a crash, and are dropped.
 
 `bookmarks` is written after the checkpoint, and has nothing that `blocks` lacks. If it is missing, damaged or of
 another record, a start reads all of `blocks`, and writes it again.
@@ -41,9 +42,9 @@ from raftbook.notary.voters import Voters
 from raftbook.tape.blocks import HASH_BYTES, Tree, tree_of
 
 BOOKMARK_BYTES: Final = 1 << 18
-"""The distance between two bookmarks: about an hour of a market that moves in each second."""
+"""The bytes of `blocks` between two bookmarks: about an hour of a market that changes every second."""
 BOOKMARKS_KEPT: Final = 32
-"""To compare a checkpoint from before the oldest bookmark, the instance reads all of `blocks`."""
+"""The number of bookmarks kept. Comparing a checkpoint from before the oldest one reads all of `blocks`."""
 
 _FORMAT: Final = "raftbook-blocks-v1"
 _FAULT: Final = "fault"
@@ -51,7 +52,7 @@ _FAULT: Final = "fault"
 
 
 class Unchecked(NamedTuple):
-    """A period whose blocks are confirmed, but which the mirror has not seen. It ends before `to_block`."""
+    """A period whose block hashes are confirmed, but whose trades were not checked. It ends before `to_block`."""
 
     from_block: int
     to_block: int
@@ -68,7 +69,11 @@ class Record(NamedTuple):
     unchecked: tuple[Unchecked, ...] = ()
 
     def extended(self, time: int, hashes: bytes, checked_from: tuple[int, int] | None) -> Record:
-        """`checked_from` is the first block and the log time of new books."""
+        """Returns the record with more block hashes.
+
+        `checked_from` is the first block and the log time of reloaded books. The period before it is noted as
+        unchecked.
+        """
         unchecked = self.unchecked
         if checked_from is not None:
             unchecked += (Unchecked(self.tree.size, checked_from[0], self.time, checked_from[1]),)
@@ -76,7 +81,10 @@ class Record(NamedTuple):
 
 
 def _with_checked_tree(decoded: Record) -> Record:
-    """Raises ValueError. Compiled, Tree does not declare that its edge has bytes, so JSON gives their base64."""
+    """Rebuilds and validates the tree of a record that was decoded from JSON. Raises ValueError.
+
+    When compiled, Tree loses the item type of `edge`, so its hashes are decoded as base64 text instead of bytes.
+    """
     edge = msgspec.convert(decoded.tree.edge, list[bytes])
     return decoded._replace(tree=tree_of(decoded.tree.size, b"".join(edge)))
 
@@ -95,7 +103,7 @@ def _with_crc(rest: bytes) -> bytes:
 
 
 def _fields(line: bytes) -> list[bytes]:
-    """Raises ValueError if the line is damaged."""
+    """Splits a line into the fields after its CRC. Raises ValueError if the CRC is wrong."""
     rest = line[9:-1]
     if line != _with_crc(rest):
         raise ValueError("a line does not have its checksum")
@@ -131,13 +139,13 @@ def _marked(bookmarks: list[_Bookmark], offset: int, record: Record) -> list[_Bo
 
 
 class InstanceFolder:
-    """Locks the folder until `close`. Its methods raise StorageError, which names the file.
+    """Reads and writes an instance's folder, and locks it until `close`. A StorageError names the faulty file.
 
     `voters` is None in a new folder, and so are `signed_voters`, `record` and `checkpoint`.
     """
 
     def __init__(self, path: Path) -> None:
-        """Also raises VenueFaultError, if the folder has evidence."""
+        """Opens or creates the folder. Raises VenueFaultError if it holds evidence of an earlier fault."""
         self.path = path
         self.voters: Voters | None = None
         self.signed_voters: str | None = None
@@ -237,7 +245,7 @@ class InstanceFolder:
         self._keep(bookmarks)
 
     def _read_bookmarks(self, first_block: int) -> list[_Bookmark]:
-        """Raises OSError or ValueError if the record that begins with this block has none."""
+        """Reads the bookmarks. Raises OSError or ValueError if they are missing, damaged, or of another record."""
         (text,) = _fields((self.path / "bookmarks").read_bytes())
         bookmarks = msgspec.json.decode(text, type=list[_Bookmark])
         if any(one.record.first_block != first_block for one in bookmarks):
@@ -257,7 +265,7 @@ class InstanceFolder:
         return last, bookmarks
 
     def _lines(self, size: int, start: _Bookmark | None = None) -> Iterator[_Line]:
-        """The lines of `blocks` from `start` on, up to the one that reaches this size."""
+        """Yields the lines of `blocks` from `start` on, until the record has at least `size` blocks."""
         with (self.path / "blocks").open("rb") as file:
             if start is None:
                 checksum, time, name, first, edge = _fields(file.readline())
@@ -275,7 +283,7 @@ class InstanceFolder:
                 yield _Line(record, hashes, checksum, file.tell())
 
     def root_at(self, size: int, checkpoint: Checkpoint) -> bytes:
-        """The root of `size` blocks of the record that leads to `checkpoint`. It may run in a thread.
+        """Returns the Merkle root of the first `size` blocks, verified against `checkpoint`. It may run in a thread.
 
         O(blocks after the last bookmark before `size`).
         """

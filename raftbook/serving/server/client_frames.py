@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""Where a client's WebSocket frames begin and end (RFC 6455, section 5.2), and the plain ones among them. Pure.
+"""A fast parser for the common kinds of WebSocket frames from clients (RFC 6455, section 5.2). Pure.
 
-A busy client's read holds dozens of small frames, and the library's parser, a coroutine that serves every kind of
-frame in every state, takes longer for one than the node takes to read the order in it. What is plain is read here;
-whether a frame is right is the library's to judge, and it gets every frame that is not plain.
+One read from a busy client holds dozens of small frames. The general parser of `websockets` takes longer for a frame
+than the node takes to decode the order in it. So this file reads the *plain* frames (see `read_plain_frames`). All
+other frames go to the library, which decides whether they are valid.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ class PlainFrames(NamedTuple):
 
 
 def read_plain_frames(data: bytes, at: int) -> PlainFrames:
-    """The frames from `at` on that are plain: whole, masked, final, less than 64 KiB, and binary or ASCII.
+    """Reads consecutive plain frames from `at`: complete, masked, final, under 64 KiB, and binary or ASCII text.
 
-    It ends before the first that is not, or that is of the other kind. O(bytes read).
+    It stops before the first other frame, and where text changes to binary or back. O(bytes read).
     """
     payloads: list[bytes] = []
     ends: list[int] = []
@@ -53,7 +53,7 @@ def read_plain_frames(data: bytes, at: int) -> PlainFrames:
         if at > size:
             break
         payload = _unmasked(data[begin:at], data[mask:begin])
-        if kind == _TEXT and not _is_ascii(payload):  # It may not be UTF-8.
+        if kind == _TEXT and not _is_ascii(payload):  # Let the library check that it is valid UTF-8.
             break
         payloads.append(payload)
         ends.append(at)
@@ -61,7 +61,7 @@ def read_plain_frames(data: bytes, at: int) -> PlainFrames:
 
 
 def frame_bytes(data: bytes, at: int) -> int | None:
-    """How long the frame is that begins there, whatever it is; None where not so much of its header has come."""
+    """Returns the size of the frame at `at`, including its header, or None if its length field is incomplete."""
     size = len(data)
     if at + 2 > size:
         return None

@@ -1,4 +1,4 @@
-"""What the HTTP, WebSocket and FIX connections of a server have in common."""
+"""The base class and the shared state of a server's HTTP, WebSocket and FIX connections."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def _status_line(status: int) -> bytes:
 
 
 def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: bool) -> bytes:
-    """The status line and the fields of an answer; the last one on a connection says so."""
+    """Returns the status line and headers of an HTTP response. `is_last` adds `connection: close`."""
     lines = [_status_line(status), b"date: " + _date(int(time.time())), *map(b": ".join, fields)]
     text = b"".join(lines)
     assert text.translate(None, _CONTROL_CHARACTERS) == text, "a field must not end early, or begin another one"
@@ -41,13 +41,13 @@ def answer_head(status: int, fields: Iterable[tuple[bytes, bytes]], *, is_last: 
 
 
 def last_answer(problem: ProblemError, *, has_body: bool = True) -> bytes:
-    """A whole answer, after which the connection is closed."""
+    """Returns a complete HTTP error response with `connection: close`."""
     response = problem_response(problem)
     return answer_head(problem.status, response.raw_headers, is_last=True) + (bytes(response.body) if has_body else b"")
 
 
 class ServerState:
-    """What all connections of one server share."""
+    """The application, the limits, and the open connections and tasks of one server."""
 
     def __init__(self, app: ASGIApp, limits: LimitsConfig) -> None:
         self.app = app
@@ -56,7 +56,7 @@ class ServerState:
         self.tasks: set[asyncio.Task[None]] = set()
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        """Start a task, and hold it until it is done: the event loop does not."""
+        """Starts a task, and keeps a reference to it until it is done. The event loop keeps only a weak one."""
         task = asyncio.get_running_loop().create_task(work)
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
@@ -64,7 +64,10 @@ class ServerState:
 
 
 class ClientConnection(asyncio.Protocol):
-    """`bodies` counts what the connection holds for its client; `on_closed` is called once, when it is gone."""
+    """The base class of client connections, with flow control, a write timeout and the steps of a shutdown.
+
+    `bodies` counts the request bytes that it holds in memory. `on_closed` is called once, when the connection is lost.
+    """
 
     transport: asyncio.Transport
     client: tuple[str, int] | None = None
@@ -82,12 +85,12 @@ class ClientConnection(asyncio.Protocol):
         self.on_closed = on_closed
         self.loop = asyncio.get_running_loop()
         self.writable = asyncio.Event()
-        """Set while little waits to be written, and once the connection is gone."""
+        """Clear while the write buffer is full. It is also set when the connection is lost, to wake writers."""
         self.writable.set()
         self._unwritten_bytes = 0
         self._unwritten_since = 0.0
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Of a stream it is one.
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Always a stream.
         self.transport = transport
         self.is_made = True
         self.client = _address(transport.get_extra_info("peername"))
@@ -109,14 +112,17 @@ class ClientConnection(asyncio.Protocol):
 
     @property
     def buffered_bytes(self) -> int:
-        """What was written and the system has not taken yet."""
+        """The number of written bytes that the operating system has not accepted yet."""
         try:
             return self.transport.get_write_buffer_size()
         except AttributeError:  # asyncio's TLS transport raises it once the connection is gone.
             return 0
 
     def close_if_overdue(self) -> None:
-        """The server calls this every so often. It cuts the connection if the client takes nothing for too long."""
+        """Aborts the connection if its write buffer is stuck for `write_timeout_s`.
+
+        The server calls it periodically.
+        """
         unwritten_bytes, now_s = self.buffered_bytes, self.loop.time()
         if not unwritten_bytes or unwritten_bytes != self._unwritten_bytes:
             self._unwritten_bytes, self._unwritten_since = unwritten_bytes, now_s
@@ -127,7 +133,7 @@ class ClientConnection(asyncio.Protocol):
         self.transport.abort()
 
     def leave(self) -> None:
-        """The server shuts down: tell the client, and finish what it has asked for."""
+        """Begins a shutdown: tells the client, but still finishes its requests."""
         raise NotImplementedError
 
     def close_if_quiet(self) -> None:
@@ -135,7 +141,7 @@ class ClientConnection(asyncio.Protocol):
         raise NotImplementedError
 
     def close_soon(self) -> None:
-        """Tell the client that it is not waited for. An HTTP request that is under way goes on for a while."""
+        """Closes the connection once a shutdown's grace period is over. HTTP requests get some more time instead."""
 
 
 def _address(address: object) -> tuple[str, int] | None:

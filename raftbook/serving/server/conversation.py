@@ -1,4 +1,4 @@
-"""What the server and a door know of each other on a WebSocket.
+"""The interfaces between the server and a door on a WebSocket connection.
 
 A handshake is an HTTP request like all others, so it passes the same checks. A door accepts it by answering `Upgrade`.
 """
@@ -24,7 +24,7 @@ TRY_AGAIN_LATER: Final = 1013
 
 
 class Sink(Protocol):
-    """What the desk needs of a connection, also of one that is not a WebSocket."""
+    """The sending side of a connection, as the desk uses it. It need not be a WebSocket."""
 
     @property
     def is_busy(self) -> bool:
@@ -40,13 +40,13 @@ class Sink(Protocol):
 
 
 class Socket(Sink, Protocol):
-    """The server's side of a connection."""
+    """A WebSocket connection as the server offers it to a door."""
 
     @property
     def is_open(self) -> bool: ...
     @property
     def is_listening(self) -> bool:
-        """False while the client does not read its answers, during `hold`, and after the end."""
+        """Whether the door may take more messages: not while output is backed up, during `hold`, or after the end."""
 
     def hold(self, work: Coroutine[None, None, None]) -> None:
         """Runs `work`. Later messages wait until it is done."""
@@ -56,13 +56,13 @@ class PingingSocket(Socket, Protocol):
     """The socket of a real connection, which has pings and pongs."""
 
     def take_over_pings(self, hear: Callable[[bytes | None], None]) -> None:
-        """The server sends no more pings of its own. `hear` gets the payload of each pong, and None for each ping."""
+        """Turns off the server's own pings. `hear` then gets the payload of each pong, and None for each ping."""
 
     def ping(self, payload: bytes) -> None: ...
 
 
 class Conversation(Protocol):
-    """A door's side of a connection."""
+    """A door's handler for the messages of one WebSocket connection."""
 
     @property
     def is_busy(self) -> bool:
@@ -86,7 +86,7 @@ def is_handshake(scope: Scope) -> bool:
 
 
 class Upgrade(Response):
-    """Accepts a handshake. The server calls `begin` once it has answered it."""
+    """The response that accepts a WebSocket handshake. The server sends it, and then calls `begin`."""
 
     def __init__(self, begin: Begin, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(status_code=HTTPStatus.SWITCHING_PROTOCOLS, headers=headers)

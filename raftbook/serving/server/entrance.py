@@ -1,4 +1,4 @@
-"""What every request passes on the way to its door.
+"""The middleware chain that every request passes before it reaches its door.
 
 request ──▶ whose address? ──▶ log and count ──▶ which door? ──▶ from a foreign web page? ──▶ admitted? ──▶ door
 """
@@ -24,9 +24,9 @@ class Door(NamedTuple):
     paths: tuple[str, ...]
     app: ASGIApp
     routes: Sequence[Route]
-    """For metrics and logs, which know a request by its route."""
+    """The door's routes, by which metrics and logs label requests."""
     refusal: Callable[[ProblemError], ASGIApp]
-    """The answer to a request that is not let in."""
+    """Builds the response to a refused request, in the door's own format."""
     around: Callable[[ASGIApp], ASGIApp] = lambda app: app
     """Adds the door's own middleware, which also sees the requests that are not let in."""
 

@@ -1,4 +1,4 @@
-"""What a server counts, for Prometheus."""
+"""The server's metrics for Prometheus."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""One HTTP connection of a node, on the parser of httptools. A client cannot draw anything out for ever.
+"""One HTTP/1.1 connection, parsed by httptools. Every wait for the client has a limit.
 
-| bound | at the bound |
+| limit | when it is exceeded |
 |---|---|
-| `header_timeout_s`, until the header of a request is whole | 408 if a part of it came, and the end |
-| `body_timeout_s`, from there until its body is whole | 408 if no answer has begun, and the end |
-| `max_header_bytes`, of a header and of the trailers | 431, and the end |
-| `keep_alive_timeout_s`, between requests | the end |
-| MAX_PIPELINED requests that wait for their turn | the end, after the answers to those before |
-| the share of `max_held_body_bytes`, of bodies without an answer | 429 if no answer has begun, and the end |
-| `write_timeout_s`, in which a client takes nothing of its answer | the connection is cut |
+| `header_timeout_s`, until a request's header is complete | 408 if a part has arrived; close |
+| `body_timeout_s`, from then until its body is complete | 408 if no response has begun; close |
+| `max_header_bytes`, for a header and for the trailers | 431; close |
+| `keep_alive_timeout_s`, between requests | close |
+| MAX_PIPELINED queued requests | answer the earlier ones; close |
+| `max_held_body_bytes`, for the bodies of unanswered requests | 429 if no response has begun; close |
+| `write_timeout_s`, while the client reads nothing | abort |
 
-What is not HTTP gets a 400, and the end. If a door accepts a request for a WebSocket, the connection goes to
-websocket_protocol.py. An offer of any other protocol is ignored. A client that closes its half of the connection still
-gets its answers. The read of a client that is gone is canceled.
+Input that is not HTTP gets a 400, and the connection is closed. If a door accepts a WebSocket handshake,
+websocket_protocol.py takes over. An upgrade to any other protocol is ignored. Without TLS, a client that half-closes
+the connection still gets its responses. A GET or HEAD is canceled when its client is gone.
 """
 
 from __future__ import annotations
@@ -43,24 +43,24 @@ QUIET_S: Final = 0.5
 """A server that shuts down ends a connection on which nothing has happened for this long."""
 
 LINGER_S: Final = 1.0
-"""For a client to stop sending and read its last answer."""
+"""The time that a client gets to stop sending and read its last response, before the socket is closed."""
 
 MAX_PIPELINED: Final = 64
-"""Requests that a client sends ahead of their answers; what was asked before the one too many is answered."""
+"""The most requests that may queue behind the current one. If more arrive, only the earlier ones are answered."""
 
 MAX_UNREAD_BYTES: Final = 64 << 10
-"""Of a body; no more is read from the client until the application has taken them."""
+"""Reading pauses while more body bytes than this wait for the application."""
 
 _FIELD_OVERHEAD_BYTES: Final = len(": \r\n")
 _SWITCHING_PROTOCOLS: Final = HTTPStatus.SWITCHING_PROTOCOLS
 
 PROBE_S: Final = 0.5
-"""How often the server checks that a client is there, if it has ended its side of the connection during a read."""
+"""The interval at which a half-closed connection is probed during a GET or HEAD (see `Exchange.probe`)."""
 _ANSWER_BEGINS: Final = b"HTTP/1.1 "
 
 
 class Expected(Enum):
-    """What is to come from the client next."""
+    """The input that the server waits for next. It decides which timeout applies."""
 
     REQUEST = "request"
     HEADER = "the rest of a header"
@@ -72,7 +72,7 @@ class _LeaveParserError(Exception):
 
 
 class NodeHttpProtocol(ClientConnection):
-    """The methods on_... are called by the parser."""
+    """Parses one connection's requests, and runs the application for each in turn. The parser calls `on_...`."""
 
     def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
@@ -80,15 +80,15 @@ class NodeHttpProtocol(ClientConnection):
         self._exchanges: deque[Exchange] = deque()
         """Requests without a whole answer. The application works on the first; the others wait for their turn."""
         self._incoming: Exchange | None = None
-        """The one whose body is coming, unless it has its answer already: then the rest of the body is dropped."""
+        """The request whose body is arriving. None if it is already answered, and the rest of its body is dropped."""
         self._offer: RequestHead | None = None
-        """The last request that offered another protocol."""
+        """The last request that asked for a protocol upgrade."""
         self._url = b""
         self._fields: list[tuple[bytes, bytes]] = []
         self._expected = Expected.REQUEST
         self._expected_since = self.active_at = self.loop.time()
         self._idle_timeout_s = self.limits.header_timeout_s
-        """The first request has to come sooner than others."""
+        """The timeout for the next request: `header_timeout_s` at first, and `keep_alive_timeout_s` afterwards."""
         self._header_bytes = 0
         self._untold_bytes = 0
         """Bytes since the last callback of the parser: the beginning of a field, or garbage."""
@@ -97,11 +97,11 @@ class NodeHttpProtocol(ClientConnection):
         self._refusal: ProblemError | None = None
         self._is_over = False
 
-    # What asyncio calls.
+    # Callbacks of asyncio.
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._parser = None  # Each refers to the other, and a node's garbage collector would not find them.
+        self._parser = None  # Break the reference cycle, which a node's garbage collector would not find.
         for exchange in self._exchanges:
             exchange.abandon()
         self._exchanges.clear()
@@ -119,7 +119,7 @@ class NodeHttpProtocol(ClientConnection):
             self._is_over = True
             self.transport.abort()
             return
-        # A field that is not whole is bounded as well, as soon as a read brings nothing else.
+        # The parser buffers an incomplete header without a callback, so limit those bytes here.
         self._untold_bytes = 0 if self._is_told else self._untold_bytes + len(data)
         if self._untold_bytes > self.limits.max_header_bytes and not self._is_over:
             self._end(self._header_too_large())
@@ -142,7 +142,7 @@ class NodeHttpProtocol(ClientConnection):
 
     def _new_parser(self) -> httptools.HttpRequestParser:
         parser = httptools.HttpRequestParser(self)
-        # Clients that ask for the end of the connection may have sent more; they get their answer all the same.
+        # A client may send more after `Connection: close`. It should still get its response.
         parser.set_dangerous_leniencies(lenient_data_after_close=True)
         return parser
 
@@ -155,8 +155,8 @@ class NodeHttpProtocol(ClientConnection):
                 if self._offer.asks_for_websocket:
                     self._shake_hands(self._offer)
                     return
-                # The parser takes all that follows an offer for the other protocol, even the body. So a new parser
-                # reads the request again without the offer (RFC 9110, section 7.8).
+                # After an Upgrade header, the parser treats everything as the new protocol, even the body. To ignore
+                # the upgrade (RFC 9110, section 7.8), parse the request again without that header.
                 self._parser = self._new_parser()
                 data = self._offer.without(b"upgrade").to_bytes() + data[upgrade.args[0] :]
             except httptools.HttpParserError as error:
@@ -169,7 +169,7 @@ class NodeHttpProtocol(ClientConnection):
             else:
                 return
 
-    # What the parser calls.
+    # Callbacks of the parser.
 
     def on_message_begin(self) -> None:
         self._expect(Expected.HEADER)
@@ -183,7 +183,7 @@ class NodeHttpProtocol(ClientConnection):
 
     def on_header(self, name: bytes, value: bytes) -> None:
         self._count_header(len(name) + len(value) + _FIELD_OVERHEAD_BYTES)
-        if self._expected is Expected.HEADER:  # Nobody here reads trailers.
+        if self._expected is Expected.HEADER:  # Trailers are ignored.
             self._fields.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
@@ -227,10 +227,10 @@ class NodeHttpProtocol(ClientConnection):
             self._incoming = None
         self.read_on()
 
-    # What an exchange calls.
+    # Methods for an Exchange.
 
     def read_on(self) -> None:
-        """Read from the client, unless a request waits for its turn or the application for nothing."""
+        """Pauses reading while a pipelined request is queued or too much body is unread, and resumes it otherwise."""
         unread_bytes = 0 if self._incoming is None else self._incoming.unread_bytes
         is_paused = len(self._exchanges) > 1 or unread_bytes > MAX_UNREAD_BYTES
         if is_paused != self._is_paused and not self.transport.is_closing():
@@ -241,7 +241,7 @@ class NodeHttpProtocol(ClientConnection):
                 self.transport.resume_reading()
 
     def answered(self, exchange: Exchange) -> None:
-        """The answer is written whole: go on with the next request."""
+        """Finishes a request whose response is written. Then starts the next one, or closes the connection."""
         self.active_at = self.loop.time()
         if self._expected is not Expected.BODY:
             self._expected_since = self.active_at
@@ -258,7 +258,7 @@ class NodeHttpProtocol(ClientConnection):
         self.read_on()
 
     def upgrade(self, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
-        """A door has accepted the handshake: hand the connection over."""
+        """Switches the connection to WebSocket, after a door has accepted the handshake."""
         assert self._offer is not None
         if self.transport.is_closing():
             return
@@ -273,7 +273,7 @@ class NodeHttpProtocol(ClientConnection):
         """The application has failed: end the connection, with `problem` as the answer if none has begun."""
         self._close_with(None if self._exchanges[0].has_begun else problem)
 
-    # What the server calls.
+    # Methods for the server.
 
     def leave(self) -> None:
         """The next answer is the last on this connection, and says so (`connection: close`)."""
@@ -301,7 +301,7 @@ class NodeHttpProtocol(ClientConnection):
         elif now_s - self._expected_since >= self._allowed_s:
             self._end(None if self._expected is Expected.REQUEST else self._timed_out())
 
-    # How.
+    # Helpers.
 
     @property
     def _is_waiting_for_us(self) -> bool:
@@ -315,7 +315,7 @@ class NodeHttpProtocol(ClientConnection):
         return self._idle_timeout_s if self._expected is Expected.REQUEST else self.limits.header_timeout_s
 
     def _scope(self, head: RequestHead) -> Scope:
-        """The request as the application gets it."""
+        """Returns the ASGI scope of the request."""
         url = httptools.parse_url(head.target)
         return {
             "type": "http",
@@ -371,7 +371,10 @@ class NodeHttpProtocol(ClientConnection):
         return ProblemError(408, "request_timeout", detail)
 
     def _end(self, problem: ProblemError | None) -> None:
-        """Take nothing more. What was asked before gets its answers; if nothing was, `problem` is the last."""
+        """Stops taking requests, and closes after answering the complete ones.
+
+        Sends `problem` only if there are none.
+        """
         self._is_over = True
         incoming = self._incoming
         if self._expected is Expected.BODY and (incoming is None or incoming.has_begun):
@@ -394,7 +397,10 @@ class NodeHttpProtocol(ClientConnection):
         return has_method and self._parser is not None and self._parser.get_method() == b"HEAD"
 
     def _close_with(self, problem: ProblemError | None, *, lingers: bool = False) -> None:
-        """With a `problem`, or if it `lingers`, a client that is still sending gets time to read its answer."""
+        """Drops all open requests and closes the connection, with `problem` as the last response if it is given.
+
+        With a `problem` or with `lingers`, a client that is still sending gets time to read its response.
+        """
         answer = b"" if problem is None else last_answer(problem, has_body=not self._answers_head)
         if self._exchanges:
             answer = answer[self._exchanges[0].probed_bytes :]
@@ -410,15 +416,16 @@ class NodeHttpProtocol(ClientConnection):
             return
         self.transport.write(answer)
         if not self.transport.can_write_eof():
-            self.transport.close()  # The end of TLS has a handshake of its own.
+            self.transport.close()  # TLS cannot half-close, but has its own closing handshake.
             return
-        # A client that is still sending would lose the answer to the reset that a close now would be (RFC 9112 .9.6).
+        # Half-close first. A full close would reset a client that still sends, and it would lose the response (RFC
+        # 9112, section 9.6).
         self.transport.write_eof()
         self.loop.call_later(LINGER_S, self.transport.close)
 
 
 class Exchange:
-    """One request and its answer: for the application in messages of ASGI, for the client in bytes of HTTP/1.1.
+    """One HTTP request and its response. It translates between ASGI messages and the bytes of HTTP/1.1.
 
     `keep_alive` tells whether another request may follow; it may change until the answer begins.
     """
@@ -432,24 +439,24 @@ class Exchange:
         self._body = bytearray()
         self._is_body_whole = False
         self._news = asyncio.Event()
-        """There is something to receive."""
+        """Set when `receive` has something to return: body bytes, the end of the body, or a disconnect."""
         self._is_over = False
         self._unwritten_bytes: int | None = None
-        """What is left of the body that the answer has announced; None if it has announced no length."""
+        """The bytes of the response's Content-Length that are not written yet. None if it has no length."""
         self._is_chunked = False
         self.held_bytes = 0
-        """Of the body, read or not: they count until the answer is written."""
+        """The body bytes received so far. They count against the quota until the response is written."""
         self.has_begun = False
         self._head = b""
         """The head of the answer, until it is written together with the first part of the body."""
         self.probed_bytes = 0
-        """How much of the head `probe` has written."""
+        """The number of bytes of the status line that `probe` has already written."""
         self._reading: asyncio.Task[object] | None = None
-        """The task of a GET or HEAD. It changes nothing, so it can end at any point."""
+        """The task of a GET or HEAD. Such a request changes nothing, so it can be canceled at any point."""
 
     @property
     def unread_bytes(self) -> int:
-        """What came of the body, and the application has not asked for yet."""
+        """The number of received body bytes that the application has not read yet."""
         return len(self._body)
 
     def take_body(self, data: bytes) -> None:
@@ -462,20 +469,20 @@ class Exchange:
         self._news.set()
 
     def disconnect(self) -> None:
-        """Nobody waits for the answer any more."""
+        """Ends the exchange: `receive` then reports a disconnect, and `send` does nothing."""
         self._is_over = True
         self._news.set()
 
     def abandon(self) -> None:
-        """The client is gone. A read ends at once, and so does its search in the history."""
+        """Ends the exchange because the client is gone. A GET or HEAD is canceled, and so is its history query."""
         if self._reading is not None and not self._is_over:
             self._reading.cancel()
         self.disconnect()
 
     def probe(self) -> None:
-        """Write one more byte of what every answer begins with. If the client is gone, the second write fails.
+        """Tests whether the client is still there by writing the next byte of "HTTP/1.1 " early.
 
-        Only a write tells a client that is gone from one that has ended its side and still waits.
+        Only a write distinguishes a closed connection from a half-closed one. If it is closed, the second write fails.
         """
         if self._reading is None or self.has_begun or self._expects_continue:
             return
@@ -484,7 +491,7 @@ class Exchange:
             self._connection.transport.write(byte)
 
     async def run(self, app: ASGIApp) -> None:
-        """Have `app` answer. Whatever happens, the connection goes on or ends."""
+        """Runs the application. If it does not finish its response, closes the connection, with a 500 if possible."""
         if self._scope["method"] in ("GET", "HEAD") and IS_HANDSHAKE not in self._scope:
             self._reading = asyncio.current_task()
         try:

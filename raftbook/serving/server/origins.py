@@ -1,4 +1,4 @@
-"""Which web pages may call a node: those that the nodes of its own cluster serve, and no others.
+"""Allows calls only from the web pages that the cluster itself serves.
 
 A browser lets any page send requests to any address, including 127.0.0.1. It only hides the answer from the page,
 unless the server allows the page's origin (CORS). For WebSockets it does not even do that. So a node refuses requests
@@ -132,19 +132,19 @@ def _send_readable(origin: str, send: Send, message: Message) -> Awaitable[None]
 
 @lru_cache(maxsize=8)
 def _is_loopback_address(address: str) -> bool:
-    """Cached, since each request has a Host, and parsing it takes long."""
+    """Whether HOST or HOST:PORT is on loopback. It is cached, since each request needs it and parsing is slow."""
     return is_loopback(_host_of(address))
 
 
 @lru_cache(maxsize=8)
 def _names_of(addresses: tuple[str, ...]) -> frozenset[str]:
-    """The addresses. For a loopback address, also the same port with the other names of loopback."""
+    """Returns the addresses, plus the other spellings of each loopback address, such as localhost:PORT."""
     ports = [address.rpartition(":")[2] for address in addresses if is_loopback(_host_of(address))]
     return frozenset([*addresses, *(f"{name}:{port}" for name in _LOOPBACK_HOSTS for port in ports)])
 
 
 def _host_of(address: str) -> str:
-    """The host in HOST or HOST:PORT, or no text if that is invalid."""
+    """Returns the host in HOST or HOST:PORT, or "" if the address is invalid."""
     try:
         return urlsplit(f"//{address}").hostname or ""
     except ValueError:

@@ -1,4 +1,4 @@
-"""What clients may have of a node at a time: in all, and from one address. Pure."""
+"""Quotas for the connections and the memory that clients hold at a time, in total and per address. Pure."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Quota:
-    """At most `most` in all, and `most_of_source` from one address.
+    """Counts a resource, and allows up to `most` in total and `most_of_source` per client address.
 
-    `full` and `source_full` say what to do at each of these limits; {most} and {source} in them are filled in.
+    `full` and `source_full` are the error messages for these limits. {most} and {source} in them are filled in.
     """
 
     most: int
@@ -19,11 +19,11 @@ class Quota:
     source_full: str
     held: int = 0
     refused: int = 0
-    """How often something did not fit in, since the start."""
+    """The number of refusals since the start."""
     _by_source: Counter[str] = field(default_factory=Counter)
 
     def take(self, source: str, amount: int = 1) -> str | None:
-        """Counts so much for `source`, until `release`; or says why it is too much, and what to do. O(1)."""
+        """Reserves `amount` for `source` until `release`. Returns an error message if it does not fit, else None."""
         if self.held + amount > self.most:
             fault = self.full.format(most=self.most)
         elif self._by_source[source] + amount > self.most_of_source:
@@ -55,7 +55,7 @@ def quota_of_connections(most: int, most_of_source: int) -> Quota:
 
 
 def quota_of_bodies(most: int, most_of_source: int) -> Quota:
-    """Bytes of requests in memory. What a single one may have is bounded where it is read (`max_body_bytes`)."""
+    """Returns the quota for request bytes in memory. `read_body` limits a single body (`max_body_bytes`)."""
     return Quota(
         most=most,
         most_of_source=most_of_source,
@@ -68,14 +68,14 @@ def quota_of_bodies(most: int, most_of_source: int) -> Quota:
 
 @dataclass(slots=True, eq=False)
 class Share:
-    """What one connection from `source` holds of a quota."""
+    """The part of a quota that one connection holds."""
 
     _quota: Quota
     _source: str
     held: int = 0
 
     def take(self, amount: int) -> str | None:
-        """As Quota's."""
+        """Reserves `amount`. Returns an error message if it does not fit, else None."""
         fault = self._quota.take(self._source, amount)
         if fault is None:
             self.held += amount
@@ -86,5 +86,5 @@ class Share:
         self._quota.release(self._source, amount)
 
     def release_all(self) -> None:
-        """May be called again."""
+        """Releases all that the connection holds. It is safe to call twice."""
         self.release(self.held)

@@ -14,7 +14,7 @@ _WHOLE_URL: Final = re.compile(rb"https?://([^/?]+)/?(.*)", re.IGNORECASE | re.D
 
 @final
 class RequestHead:
-    """The names of `fields` are in lower case, and their values have no spaces around them."""
+    """A request line and its headers. The names in `fields` are in lower case, and the values are stripped."""
 
     def __init__(self, method: str, target: bytes, version: str, fields: list[tuple[bytes, bytes]]) -> None:
         self.method = method
@@ -44,7 +44,10 @@ class RequestHead:
         return b"\r\n".join([first, *[b"%s: %s" % field for field in self.fields], b"", b""])
 
     def checked(self) -> RequestHead | ProblemError:
-        """The head with a path as its target, or why it is refused."""
+        """Validates the head.
+
+        Returns it with an absolute URL reduced to its path, or else the problem to answer with.
+        """
         if self.version not in ("1.1", "1.0"):
             return _malformed("this server speaks HTTP/1.1")
         codings = self.values(b"transfer-encoding")

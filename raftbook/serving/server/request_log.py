@@ -26,7 +26,7 @@ SLOW_S: Final = 10.0
 _HEADER: Final = b"x-request-id"
 _REQUEST_ID: Final = re.compile(rb"[A-Za-z0-9._:\-]{1,64}")
 _NOT_ANSWERED: Final = 499
-"""The client disconnected before the answer. nginx logs the same status."""
+"""The status that is logged if the client disconnected before the answer, as in nginx."""
 
 _log = structlog.get_logger(__name__)
 _is_wanted = logging.getLogger(__name__).isEnabledFor
@@ -44,7 +44,7 @@ class RequestLog:
         self._counts = counts
         self._clock = clock
         self._prefix = secrets.token_hex(6)
-        """The same for all ids since this start of the node."""
+        """The random prefix of all request ids that this process generates."""
         self._numbers = itertools.count(1)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -69,7 +69,7 @@ class RequestLog:
                     await self._app(scope, receive, send_with_id)
             else:
                 await self._app(scope, receive, send_with_id)
-        except asyncio.CancelledError:  # The client of a read is gone.
+        except asyncio.CancelledError:  # The client of a GET or HEAD has disconnected.
             self._note(scope, request_id, status, self._clock() - began_at)
             raise
         self._note(scope, request_id, status, self._clock() - began_at)

@@ -1,4 +1,4 @@
-"""The HTTP server of a node, or of a gateway to shards: bounded in every way, and left without loss."""
+"""The HTTP server of a node or a shard gateway, with limits on all resources and a graceful shutdown."""
 
 from __future__ import annotations
 
@@ -27,24 +27,24 @@ from raftbook.serving.server.quota import Share, quota_of_bodies, quota_of_conne
 _log = get_logger()
 
 DRAIN_S: Final = 3
-"""Then, for the answers that clients wait for; and as long again for what nobody waits for."""
+"""The time limit of each of a shutdown's two phases: answering waiting clients, and finishing the remaining work."""
 
 LISTEN_BACKLOG: Final = 1024
 
 RESERVED_DESCRIPTORS: Final = 128
-"""What clients must leave to the log, the snapshots and the peers: a log that cannot open a segment halts the node."""
+"""File descriptors kept free for the log, snapshots and peers. A log that cannot open a segment halts the node."""
 
 _LEAVE_INTERVAL_S: Final = 0.02
 _TICK_S: Final = 0.1
-"""How often the server looks whether it is to shut down."""
+"""The interval at which the server checks `should_exit`."""
 _TICKS_BETWEEN_CHECKS: Final = 5
-"""Of connections that are overdue."""
+"""The server checks the timeouts of its connections once in this many ticks."""
 _TLS_SHUTDOWN_S: Final = 2.0
-"""For a client to say that it has read the end of an encrypted connection."""
+"""The timeout for a client to confirm the close of a TLS connection."""
 
 
 NewConnection = Callable[[ServerState, Share, Callable[[], None]], ClientConnection]
-"""Takes the arguments of a ClientConnection."""
+"""A factory of connections, with the arguments of ClientConnection."""
 
 
 def _max_client_connections() -> int:
@@ -57,9 +57,8 @@ def _max_client_connections() -> int:
 class BoundedServer:
     """An HTTP server in the process's own event loop. With `tls` it speaks HTTPS, and nothing else.
 
-    It leaves so that no client is left in doubt: what a client could send before it knew is answered.
-
-    `make` makes the application, which may ask for the server's figures.
+    A shutdown answers the requests that clients sent before they could know of it, so that no outcome is in doubt.
+    `make` creates the application, and gets a function that returns the server's metrics.
     """
 
     def __init__(
@@ -84,7 +83,7 @@ class BoundedServer:
         self._connecting: set[asyncio.Task[None]] = set()
 
     def figures(self) -> ServerFigures:
-        """For whoever watches the process."""
+        """Returns the server's current metrics."""
         return ServerFigures(len(self.server_state.connections), self._bodies.held, self._bodies.refused)
 
     async def serve(self, sockets: Sequence[socket.socket]) -> None:
@@ -119,7 +118,7 @@ class BoundedServer:
         """Stop listening; give each connection a last answer. One that has been quiet for a while gets a 503."""
         for acceptor in self._acceptors:
             acceptor.close()
-        # Those that the system had accepted and the loop had not: their clients may have sent something already.
+        # Wait for the connections that are still being set up: their clients may have sent something already.
         if self._connecting:
             _, silent = await asyncio.wait(self._connecting, timeout=QUIET_S)
             for task in silent:
@@ -128,7 +127,7 @@ class BoundedServer:
         for connection in tuple(state.connections):
             connection.leave()
         await self._drain(lambda: state.connections, lambda connection: connection.close_if_quiet())
-        # What is left waits for the log, or does not read.
+        # The remaining clients wait for the log, or do not read.
         for connection in tuple(state.connections):
             connection.close_soon()
         await self._drain(lambda: state.connections or state.tasks, lambda _: None)
@@ -138,14 +137,14 @@ class BoundedServer:
             connection.transport.abort()
 
     async def _drain(self, is_left: Callable[[], object], close: Callable[[ClientConnection], None]) -> None:
-        """Wait for at most DRAIN_S, as long as something `is_left`, and `close` connections meanwhile."""
+        """Waits up to DRAIN_S for `is_left` to become false, and calls `close` on each connection again and again."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + DRAIN_S
         while is_left() and loop.time() < deadline:
             slept_at = loop.time()
             await asyncio.sleep(_LEAVE_INTERVAL_S)
             if loop.time() - slept_at >= QUIET_S:
-                continue  # It was the node that was quiet: what came meanwhile is read in the next turn.
+                continue  # The node was stalled, so clients only seem quiet. Read their input first.
             for connection in tuple(self.server_state.connections):
                 close(connection)
             self._close_overdue()
@@ -170,7 +169,7 @@ class BoundedServer:
                 connection.send(last_answer(ProblemError(503, "too_many_connections", reason, retry_after_s=1.0)))
 
     async def _connect(self, new: NewConnection, connection: socket.socket, source: str) -> None:
-        """Until the connection has its protocol, or has come to nothing."""
+        """Attaches a protocol to an accepted socket, after any TLS handshake. Releases its quota if that fails."""
         protocol: ClientConnection | None = None
 
         def new_protocol() -> ClientConnection:
@@ -187,7 +186,7 @@ class BoundedServer:
                 shutdown_timeout_s=_TLS_SHUTDOWN_S,
             )
         finally:
-            if protocol is None or not protocol.is_made:  # Else its end has been told, or will be.
+            if protocol is None or not protocol.is_made:  # Otherwise `connection_lost` releases it.
                 connection.close()
                 self._table.release(source)
         if fault is not None:
@@ -196,4 +195,4 @@ class BoundedServer:
     def _connected(self, task: asyncio.Task[None]) -> None:
         self._connecting.discard(task)
         if not task.cancelled():
-            task.result()  # Raises what nobody foresaw, and the node halts.
+            task.result()  # An unexpected exception is raised here, and halts the node.

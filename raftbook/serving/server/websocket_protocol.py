@@ -1,21 +1,21 @@
 """One WebSocket connection, on the I/O-free protocol of `websockets`. It is the Socket of a door's Conversation.
 
-A door writes whole frames: those of a server are not masked, so the same bytes do for all subscribers, and nothing is
-copied or encoded here.
+A door writes complete frames. A server's frames are not masked, so all subscribers can get the same bytes, and nothing
+is copied or encoded here.
 
-What a client can do with frames that the door never sees is bounded here:
+This file limits the work that a client can cause without the door seeing it:
 
-| bound | at the bound |
+| limit | when it is exceeded |
 |---|---|
-| SLICE_BYTES of what came, in one turn of the loop | the rest waits for the next turn, and nothing more is read |
-| MAX_CONTROL_FRAMES_PER_S: pings and pongs | closed (1008) |
-| MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | closed (1008) |
-| MAX_FRAGMENTS of a message | closed (1009) |
-| the share of `max_held_body_bytes`, of what is not a whole message yet | closed (1013) |
-| MAX_PONG_BACKLOG_BYTES that wait to be written when a ping comes | cut |
-| PING_INTERVAL_S without a word, and PONG_TIMEOUT_S after a ping | closed (1011), unless the door pings |
-| `write_timeout_s`, in which a client takes nothing | cut |
-| whatever makes the library raise | cut, and logged |
+| SLICE_BYTES of input in one turn of the loop | the rest waits for the next turn, and reading pauses |
+| MAX_CONTROL_FRAMES_PER_S: pings and pongs | close (1008) |
+| MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | close (1008) |
+| MAX_FRAGMENTS of a message | close (1009) |
+| `max_held_body_bytes`, for incomplete messages | close (1013) |
+| MAX_PONG_BACKLOG_BYTES of unsent output when a ping arrives | abort |
+| PING_INTERVAL_S of silence, and then PONG_TIMEOUT_S after a ping | close (1011), unless the door pings |
+| `write_timeout_s`, while the client reads nothing | abort |
+| any input that makes the library raise | abort, and log it |
 """
 
 from __future__ import annotations
@@ -52,28 +52,29 @@ from raftbook.serving.server.request_head import RequestHead
 _log = get_logger()
 
 MAX_FRAME_BYTES: Final = 64 << 10
-"""Of a client's message; a larger one closes the connection (1009)."""
+"""The largest message that a client may send. A larger one closes the connection (1009)."""
 MAX_WHOLE_FRAME_BYTES: Final = MAX_FRAME_BYTES + 14
-"""With the longest header. Of a longer frame the library gets the beginning, and refuses it."""
+"""The largest frame, including the longest header. The library gets the start of a larger one, and refuses it."""
 PING_INTERVAL_S: Final = 20.0
 PONG_TIMEOUT_S: Final = 20.0
 CLOSE_TIMEOUT_S: Final = 10.0
-"""For the client to take what it was sent and the close frame; then the connection is cut."""
+"""The time that a client gets to read the remaining output and the close frame. Then the connection is aborted."""
 LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
-"""The same when the node shuts down: it does not wait for clients that do not read."""
+"""The shorter close timeout during a shutdown, which does not wait for clients that do not read."""
 
 SLICE_BYTES: Final = 8 << 10
-"""The smallest frames are of six bytes, and cost the loop some 15 ms by then."""
+"""The most input that is parsed in one turn of the loop. In the smallest frames, of 6 bytes, it takes about 15 ms."""
 BACKLOG_SLICE_BYTES: Final = 1 << 18
 MAX_CONTROL_FRAMES_PER_S: Final = 200
 TINY_FRAGMENT_BYTES: Final = 16
 MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
-"""Other fragments are not counted: they cost no more than small messages. Many libraries begin or end a message with an
-empty fragment, so those two are not counted either."""
+"""The rate limit for fragments below TINY_FRAGMENT_BYTES. Larger ones cost no more than small messages. A message's
+first and last fragments do not count, since many libraries leave them empty.
+"""
 MAX_FRAGMENTS: Final = 256
 MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
 _CONTROL_BIT: Final = 0x08
-"""In the first byte of a ping, a pong and a close frame."""
+"""This bit is set in the first byte of a ping, a pong and a close frame."""
 
 
 class NodeWebSocketProtocol(ClientConnection):
@@ -84,11 +85,11 @@ class NodeWebSocketProtocol(ClientConnection):
         self._conversation: Conversation | None = None
         self._holding: asyncio.Task[None] | None = None
         self._untaken = b""
-        """What came and waits: for a turn of the loop, for the door, or for the end of its frame."""
+        """Received bytes that are not processed yet. They wait for a loop turn, the door, or the rest of a frame."""
         self._is_paused = False
         self._fragments: list[bytes] = []
         self._is_text = False
-        """Whether the message of the fragments is text."""
+        """Whether the message in `_fragments` is text."""
         self._heard_at = self.loop.time()
         self._pinged_at: float | None = None
         self._hear_pings: Callable[[bytes | None], None] | None = None
@@ -97,7 +98,7 @@ class NodeWebSocketProtocol(ClientConnection):
         """Frames in this second, by their kind."""
         self._counted_since = 0.0
         self._backlog: deque[bytes] = deque()
-        """The rest of a long frame, and what was written after it. SEND_EOF stands for the end of the connection."""
+        """Queued output: the rest of a long frame, and all written after it. SEND_EOF closes the connection."""
         self._backlog_bytes = 0
         self._is_sending = False
 
@@ -108,7 +109,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self._library.receive_data(head.to_bytes())
         requests = self._library.events_received()
         if not requests:
-            # One parser took the header, the other one did not: it has too many fields, or one that is too long.
+            # httptools accepted the header, but `websockets` did not: it has too many fields, or one that is too long.
             detail = "the header of the WebSocket request is not valid; send fewer and shorter fields, and no body"
             self.transport.write(last_answer(ProblemError(400, "malformed_request", detail)))
             self.transport.close()
@@ -137,7 +138,7 @@ class NodeWebSocketProtocol(ClientConnection):
         vars(self._library).clear()
 
     def _end_conversation(self) -> None:
-        """The door hears of it in a later turn of the loop, since it may be writing right now."""
+        """Marks the socket closed. The door is told in a later turn of the loop, since it may be writing right now."""
         self._is_open, self._hear_pings = False, None
         conversation, self._conversation = self._conversation, None
         if conversation is not None:
@@ -158,7 +159,7 @@ class NodeWebSocketProtocol(ClientConnection):
         unexpected(error, client=self.client)
         self.end(INTERNAL_ERROR, "the server had an internal error; its log has the details")
 
-    # What came.
+    # Receiving.
 
     def data_received(self, data: bytes) -> None:
         self._heard_at, self._pinged_at = self.loop.time(), None
@@ -177,7 +178,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.transport.pause_reading()
 
     def _read_on(self) -> None:
-        """Take what waits, and read more unless there is too much of it."""
+        """Processes buffered input, and resumes reading unless input is still backed up."""
         if self.transport.is_closing() or self._is_waiting:
             return
         self._is_paused = False
@@ -186,7 +187,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.transport.resume_reading()
 
     def _take(self) -> None:
-        """As much of what came as a turn of the loop has time for: SLICE_BYTES, or one frame that is larger."""
+        """Processes one loop turn's share of the buffered input: SLICE_BYTES, or a single larger frame."""
         came = data = self._untaken
         if len(came) > SLICE_BYTES:
             data = came[: max(SLICE_BYTES, min(frame_bytes(came, 0) or 0, MAX_WHOLE_FRAME_BYTES))]
@@ -207,10 +208,10 @@ class NodeWebSocketProtocol(ClientConnection):
             self.loop.call_soon(self._read_on)
 
     def _take_frames(self, data: bytes) -> int:
-        """Takes the frames that are whole, as long as the door listens. Returns how many bytes they have.
+        """Processes complete frames while the door is listening. Returns the number of bytes consumed.
 
-        Plain frames go straight to the door. The library gets all others, one by one: its parser would be most of
-        what an order costs here.
+        Plain frames go straight to the door, since the library's parser would be most of an order's cost here. The
+        library gets all other frames, one by one.
         """
         at = 0
         while at < len(data) and not self.transport.is_closing():
@@ -232,7 +233,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     @property
     def _is_waiting(self) -> bool:
-        """Whether messages have to wait. After the end they are dropped."""
+        """Whether messages must wait for the door. Once the socket is closed, they are dropped instead."""
         return self._is_open and not self.is_listening
 
     def _hand_over(self, messages: Sequence[bytes], *, is_text: bool) -> int:
@@ -244,7 +245,10 @@ class NodeWebSocketProtocol(ClientConnection):
             return len(messages)
 
     def _take_frame(self, frame: Frame) -> None:
-        """The library has checked the frame. If it is a ping or a close frame, it has answered it too."""
+        """Counts a ping or a pong, or adds a data frame to the current message.
+
+        The library has already validated the frame, and answered it if it is a ping or a close frame.
+        """
         if not self._is_open or frame.opcode is Opcode.CLOSE:
             return
         if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:
@@ -284,7 +288,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.end(POLICY_VIOLATION, f"more than {most_per_s} {kind} in a second")
 
     def _count_unfinished(self) -> None:
-        """End the connection if all connections together hold too much that is not a whole message yet."""
+        """Charges the buffered input to the memory quota, and closes the connection if it does not fit."""
         more_bytes = sum(map(len, self._fragments)) + len(self._untaken) - self.bodies.held
         if more_bytes < 0:
             self.bodies.release(-more_bytes)
@@ -293,7 +297,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.transport.close()
 
     def _write_of_library(self) -> None:
-        """What the library answers. After its last word the server closes the connection (RFC 6455, section 7.1.1)."""
+        """Sends the library's pending output. If that ends the stream, closes the connection (RFC 6455, 7.1.1)."""
         answers = self._library.data_to_send()
         if answers and not self.transport.is_closing():
             self._write(b"".join(answers))
@@ -317,7 +321,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.loop.call_soon(self._send_backlog)
 
     def _send_backlog(self) -> None:
-        """Gives the transport a slice of the backlog. With TLS, it encrypts all that it gets at once."""
+        """Writes one slice of the backlog. More could stall the loop, since TLS encrypts all that it gets at once."""
         self._is_sending = False
         until_bytes = self._backlog_bytes - BACKLOG_SLICE_BYTES
         while self._backlog and self._backlog_bytes > until_bytes and not self.transport.is_closing():
@@ -332,7 +336,7 @@ class NodeWebSocketProtocol(ClientConnection):
         elif not self.transport.is_closing():
             self._send_soon()
 
-    # What the door uses.
+    # Methods for the door.
 
     @property
     def is_open(self) -> bool:
@@ -347,7 +351,7 @@ class NodeWebSocketProtocol(ClientConnection):
         return self._holding is not None or (self._conversation is not None and self._conversation.is_busy)
 
     def write_frames(self, frames: bytes) -> None:
-        """Whole frames, one or many. A connection that is closing or closed takes none."""
+        """Writes one or more complete frames. Does nothing if the connection is closing or closed."""
         if self.is_open:
             self._write(frames)
 
@@ -385,11 +389,11 @@ class NodeWebSocketProtocol(ClientConnection):
         self._library.send_close(code, reason)
         self._write_of_library()
         self._end_conversation()
-        # The client's own close frame is to be read.
+        # Keep reading, to get the client's close frame.
         self.loop.call_soon(self._read_on)
         self._cut_at = self.loop.time() + (LEAVING_CLOSE_TIMEOUT_S if self.is_leaving else CLOSE_TIMEOUT_S)
 
-    # What the server calls.
+    # Methods for the server.
 
     def close_if_overdue(self) -> None:
         super().close_if_overdue()
@@ -398,7 +402,7 @@ class NodeWebSocketProtocol(ClientConnection):
             if now_s >= self._cut_at:
                 self.transport.abort()
         elif self._is_paused:
-            self._heard_at = now_s  # It may have said more than was read.
+            self._heard_at = now_s  # Reading is paused, so the client may not be silent at all.
         elif self._pinged_at is not None:
             if now_s - self._pinged_at >= PONG_TIMEOUT_S:
                 self.end(INTERNAL_ERROR, f"no answer to a ping within {PONG_TIMEOUT_S:g} s")
@@ -413,7 +417,7 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def close_if_quiet(self) -> None:
         if not self.is_leaving:
-            self.leave()  # It came while the server was leaving already.
+            self.leave()  # It became a WebSocket after the shutdown began.
         # A client that does not read its answers is not waited for.
         has_asked = self.writable.is_set() and self._is_paused
         if not has_asked and not self.is_busy:

@@ -16,12 +16,12 @@ _BODY: Final = "raftbook.body"
 
 
 def has_body(scope: Scope) -> bool:
-    """Whether the head announces one. It may be empty."""
+    """Whether the request's headers announce a body, which may be empty."""
     return header_of(scope, b"content-length") is not None or header_of(scope, b"transfer-encoding") is not None
 
 
 async def read_body(scope: Scope, receive: Receive, max_body_bytes: int) -> bytes:
-    """The whole body. It can be read again. Raises a 413 problem as soon as it is known to be too long."""
+    """Reads the whole body, and caches it in the scope. Raises a 413 problem as soon as it is known to be too long."""
     known: bytes | None = scope.get(_BODY)
     if known is not None:
         return known

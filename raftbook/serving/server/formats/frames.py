@@ -28,7 +28,7 @@ _HEAD_WITHOUT_LENGTH: Final = _medium_head(_FINAL_TEXT, _LENGTH_OF_16_BITS, 0)
 
 
 class Encoding(Enum):
-    """How a message is written. An answer has the encoding of its request."""
+    """The format of a WebSocket message. An answer has the encoding of its request."""
 
     JSON = "json"
     CBOR = "cbor"
@@ -64,7 +64,7 @@ def end_text_frame(out: BytesWriter) -> bytes:
 
 
 def frame_in_pieces(encoding: Encoding, payload: Sequence[bytes]) -> list[bytes]:
-    """One frame, from a payload in pieces. A short one is one piece. A long one is not copied."""
+    """Returns one frame as a list of chunks. A payload under 64 KiB is joined, and a longer one is not copied."""
     first_byte = _FINAL_BINARY if encoding is Encoding.CBOR else _FINAL_TEXT
     size_bytes = sum([len(piece) for piece in payload])
     if size_bytes < 1 << 16:

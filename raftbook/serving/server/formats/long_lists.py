@@ -1,4 +1,4 @@
-"""Lists that grow with the age of a venue. Their rows are made while they are sent, as fast as the client reads."""
+"""Streams lists that grow with the age of a venue. Their rows are built only as fast as the client reads them."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from raftbook.serving.server.formats.slices import MAP, Slices, pieces_of
 from raftbook.vocabulary.cbor import ARRAY, head
 
 PART_ROWS: Final = 100
-"""How many rows are made in one turn of the loop. It takes up to 10 ms."""
+"""The number of rows that are built in one turn of the loop. It takes up to 10 ms."""
 HELD_BYTES: Final = 1 << 20
-"""An answer up to this size is made whole before it is sent, so it states its length."""
+"""An answer up to this size is buffered, and sent with its length."""
 
 _OPEN_ARRAY: Final = b"\x9f"
 _BREAK: Final = b"\xff"
@@ -21,9 +21,9 @@ Rows = Callable[[], list[object]]
 
 
 class Parts(NamedTuple):
-    """An array that is a whole document, or one of its members.
+    """An array whose rows are built lazily from `names`. It can be a whole document, or a member of one.
 
-    `prepare` gets `at_once` of the `names` at a time, and may ask the history. It returns what makes their rows.
+    `prepare` gets `at_once` names at a time, and may query the history. It returns a function that builds their rows.
     """
 
     names: Sequence[str]
@@ -32,7 +32,7 @@ class Parts(NamedTuple):
 
     @staticmethod
     def of(names: Sequence[str], write: Callable[[str], object]) -> Parts:
-        """`write` makes the row of a name, or returns None to leave it out."""
+        """Returns Parts that need no preparation. `write` builds the row of a name, or returns None to omit it."""
 
         async def prepare(part: Sequence[str]) -> Rows:
             return lambda: [row for row in map(write, part) if row is not None]
@@ -52,7 +52,7 @@ def has_parts(document: object) -> bool:
 
 
 async def pieces_in_turns(document: object, media_type: str, slices: Slices) -> AsyncGenerator[bytes]:
-    """The encoded document, which may have Parts."""
+    """Yields the encoded document in chunks, and lets other work run between the batches of its Parts."""
     is_cbor = media_type == CBOR
     if type(document) is Parts:
         async for piece in (_cbor_array if is_cbor else _json_array)(_rows(document, media_type, slices)):
@@ -71,7 +71,7 @@ async def pieces_in_turns(document: object, media_type: str, slices: Slices) -> 
 
 
 async def _rows(parts: Parts, media_type: str, slices: Slices) -> AsyncIterator[tuple[int, bytes]]:
-    """For each part that has rows, their number and their encoded array."""
+    """Yields the number of rows and their encoded array, for each batch that is not empty."""
     for first in range(0, len(parts.names), parts.at_once):
         make = await parts.prepare(parts.names[first : first + parts.at_once])
         if first or not slices.may_read_now(len(parts.names)):
@@ -90,7 +90,7 @@ async def _json_array(arrays: AsyncIterator[tuple[int, bytes]]) -> AsyncIterator
 
 
 async def _cbor_array(arrays: AsyncIterator[tuple[int, bytes]]) -> AsyncIterator[bytes]:
-    """The number of rows is known only at the end. So an array of more than HELD_BYTES has an indefinite length."""
+    """Joins the batches into one CBOR array. Past HELD_BYTES it has indefinite length, since the count is unknown."""
     held, held_count = bytearray(), 0
     async for count, array in arrays:
         held += array[len(head(ARRAY, count)) :]

@@ -18,7 +18,7 @@ _OF_BODIES: Final = (JSON, CBOR)
 
 _WEIGHT: Final = re.compile(r"0(\.[0-9]{0,3})?|1(\.0{0,3})?", re.ASCII)
 _MOST_RANGES: Final = 32
-"""Further ranges are ignored. No real client sends more."""
+"""The most media ranges that are read from an Accept header. No real client sends more."""
 
 
 def body_media_type(request: Request) -> str:
@@ -56,7 +56,7 @@ def accepted_media_type(request: Request, available: tuple[str, ...]) -> str:
 
 @lru_cache(maxsize=64)
 def _preferred(accept: str, content_type: str, available: tuple[str, ...]) -> str | None:
-    """Cached, since a client sends the same with each request."""
+    """Returns the best available type, or None. It is cached, since a client repeats its headers in each request."""
     weights = weights_in(accept if accept.strip() else "*/*")
     own = content_type.partition(";")[0].strip().lower()
     ranks = [(_weight_of(media_type, weights), media_type == own) for media_type in available]

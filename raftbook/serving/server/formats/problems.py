@@ -30,7 +30,7 @@ LOG_INDEX_HEADER: Final = "Raftbook-Log-Index"
 STALE_HEADER: Final = "Raftbook-Stale-Since"
 
 WWW_AUTHENTICATE: Final = 'Bearer realm="raftbook", Raftbook-Signature realm="raftbook"'
-"""RFC 9110, section 11.6.1. A read key is sent as a bearer token, other keys sign (raftbook/security/signing.py)."""
+"""The challenge of a 401 (RFC 9110, 11.6.1). A read key is a bearer token, and others sign (security/signing.py)."""
 
 _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
     InvalidCommandError: 400,
@@ -56,7 +56,7 @@ def problem_json(error: RaftbookError) -> Json:
 
 
 def problem_response(problem: ProblemError, headers: dict[str, str] | None = None) -> Response:
-    """The problem document.
+    """Returns the HTTP response with the problem document.
 
     The connection stays open, even if the body was not read to its end. The server drops the rest of the body. So a
     client that sends everything before it reads still gets the answer.
@@ -75,7 +75,7 @@ def problem_response(problem: ProblemError, headers: dict[str, str] | None = Non
 
 
 def problem_of(error: RaftbookError) -> ProblemError:
-    """The problem for an error that has a cause outside the program. Errors that are not in the table above get 503."""
+    """Converts an operating error into a problem with an HTTP status. A type not in `_STATUS_OF_ERROR` gets 503."""
     if isinstance(error, ProblemError):
         return error
     status = _STATUS_OF_ERROR.get(type(error), 503)

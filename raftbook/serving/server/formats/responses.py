@@ -38,7 +38,10 @@ class _LongResponse(Response):
 async def streamed_response(
     pieces: AsyncGenerator[bytes], media_type: str, headers: Mapping[str, str], check: Callable[[], None]
 ) -> Response:
-    """An answer that is sent while it is made, unless it is short. `check` raises if the client may read no more."""
+    """Returns a streaming response, or a plain one if the body fits in HELD_BYTES.
+
+    `check` is called for each piece, and raises if the client has lost the right to read.
+    """
     held = bytearray()
     async for piece in pieces:
         check()
@@ -49,7 +52,7 @@ async def streamed_response(
 
 
 class _StreamedResponse(Response):
-    """After a failure, the server closes the connection without the last chunk. So no part looks like the whole."""
+    """A chunked response. After a failure it ends without the last chunk, so a partial body never looks complete."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
-"""The rule for large reads. All clients share one loop, and no request may hold it for long.
+"""Schedules large reads so that none of them blocks the event loop, which all clients share.
 
-A read says how many orders or levels it may look at, before it looks at any:
+A read first declares its size: the most orders or price levels that it will look at.
 
 | size                | who reads the state                  | when                                    |
 |---------------------|--------------------------------------|-----------------------------------------|
@@ -32,28 +32,28 @@ from raftbook.serving.server.formats.media_types import CBOR
 from raftbook.vocabulary.cbor import ARRAY, head
 
 SLICE_BYTES: Final = 1 << 17
-"""How much of an answer is written in one turn of the loop. It takes 2 to 4 ms."""
+"""The bytes of an answer that are encoded in one turn of the loop. It takes 2 to 4 ms."""
 FIRST_SLICE_BYTES: Final = 1 << 13
 """The first slice is smaller, because many answers may begin in one turn of the loop."""
 SMALL_READING: Final = 500
 """Readings of up to this many orders do not wait for large ones."""
 LARGEST_COPY: Final = 5_000
-"""The loop copies at most so many orders for one read. It takes up to 15 ms, about as long as a fork."""
+"""The most orders that the loop itself copies for one read. It takes up to 15 ms, about as long as a fork."""
 SMALL_IN_A_TURN: Final = 2_000
-"""Small readings of so many orders together begin at once in one turn of the loop. The others wait."""
+"""The total size of the small reads that may start at once in one turn of the loop. Further ones wait."""
 TINY_READING: Final = 20
-"""Such a reading costs no more than its request, so it never waits."""
+"""A read of up to this many orders never waits, since it costs no more than its request."""
 PART: Final = 500
-"""How many values of a long list are worked on in one turn of the loop."""
+"""The number of values of a long list that are processed in one turn of the loop."""
 
 _T = TypeVar("_T")
 _TOGETHER: Final = 16
-"""How many elements are encoded with one call, which is faster than one by one."""
+"""The number of elements that are encoded in one call, which is faster than one by one."""
 MAP: Final = 0xA0
 
 
 class Items(NamedTuple):
-    """An array in an answer. `write` gets each of `values` once, in order. They must not change any more."""
+    """An array that is encoded lazily. `write` converts each of `values` once, in order. They must not change."""
 
     values: Sequence[Any]
     write: Callable[[Any], object]
@@ -86,7 +86,7 @@ class Packed(Sequence[bytes]):
 
 
 class _Queue:
-    """Lets one in at a time. Each client has only one place in the queue, however much it requests."""
+    """A lock that is fair between clients: each has only one place in the queue, however many requests it sends."""
 
     def __init__(self) -> None:
         self._first = asyncio.Lock()
@@ -100,7 +100,7 @@ class _Queue:
 
 
 class Slices:
-    """Shares the loop between all answers of an application. Without `may_fork`, the loop makes all of them."""
+    """Shares the event loop fairly among the reads of an application. Without `may_fork`, no read uses a child."""
 
     def __init__(self) -> None:
         self.may_fork = True
@@ -119,7 +119,7 @@ class Slices:
             await self.turn()
 
     def may_read_now(self, size: int) -> bool:
-        """Whether a reading of `size` orders need not wait. If so, it counts as done."""
+        """Whether a read of `size` orders may start at once. If so, it is charged to this turn's budget."""
         if size <= TINY_READING:
             return True
         if size > SMALL_READING or self._read_in_turn + size > SMALL_IN_A_TURN:
@@ -134,7 +134,10 @@ class Slices:
 
     @asynccontextmanager
     async def reading(self, client: str, size: int) -> AsyncIterator[None]:
-        """Use this around the loop's work on an answer from `size` orders. That work must be bounded, or take turns."""
+        """Waits until a read of `size` orders may run. Large reads enter this context one at a time.
+
+        The work inside must be short, or call `turn` between its steps.
+        """
         if self.may_read_now(size):
             yield
         elif size <= SMALL_READING:
@@ -147,10 +150,10 @@ class Slices:
                 yield
 
     async def pieces(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> list[bytes]:
-        """An answer from `size` orders, however many they are, in pieces.
+        """Runs a read of `size` orders, on the loop or in a forked child, and returns the answer in chunks.
 
-        `begin` is called on the loop when the read has its turn. It must leave the work to what it returns, such as a
-        generator. That sees the same state as `begin`, until its first piece. Raises as `written_by_child` does.
+        `begin` is called on the loop when the read has its turn. It must be quick, and return a lazy iterable such as a
+        generator. Up to its first piece, that sees the same state as `begin`. Raises as `written_by_child` does.
         """
         if size <= LARGEST_COPY or not self.may_fork:
             async with self.reading(client, size):
@@ -174,7 +177,7 @@ class Slices:
         return packed
 
     async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
-        """The values, PART of them in each turn."""
+        """Yields the values in batches of PART, and lets other work run between them."""
         for first in range(0, len(values), PART):
             if first:
                 await self.turn()
@@ -215,7 +218,7 @@ def _packed_parts(values: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def pieces_of(document: object, media_type: str) -> Iterator[bytes]:
-    """The encoded document in pieces of a few Items each. The caller decides when to go on."""
+    """Yields the encoded document in small chunks. The caller decides when to let other work run."""
     return _cbor(document) if media_type == CBOR else _json(document)
 
 
@@ -264,7 +267,7 @@ def _cbor(value: object) -> Iterator[bytes]:
 
 
 def _cbor_bytes(value: object) -> bytes:
-    """Raw JSON becomes its values."""
+    """Encodes a value as CBOR. Any Raw JSON in it is decoded first."""
     return cbor2.dumps(value, default=lambda encoder, raw: encoder.encode(msgspec.json.decode(raw)))
 
 

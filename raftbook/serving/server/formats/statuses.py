@@ -11,7 +11,7 @@ _RENAMED: Final = {
     416: "Range Not Satisfiable",
     422: "Unprocessable Content",
 }
-"""By RFC 9110. Python has these names from 3.13 on."""
+"""The phrases that RFC 9110 has changed. Python has them only from 3.13 on."""
 
 
 def phrase_of(status: int) -> str:
