@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a node knows of its cluster: which nodes belong to it, where they are, and how they stand."""
+"""A node's view of its cluster: the nodes, their addresses and their status."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _log: Final = get_logger()
 
 
 class ClusterView:
-    """It owns the list of nodes: it tells the transport of changes, and keeps the list for the next start."""
+    """Tracks the list of nodes, tells the transport of changes, and saves the list for the next start."""
 
     def __init__(
         self,
@@ -48,12 +48,12 @@ class ClusterView:
         self._clock = clock
         self._on_disk_thread = on_disk_thread
         self._table: Mapping[str, NodeRecord] | None = None
-        """The nodes in the exchange, or those that were kept, of which `_nodes` was made."""
+        """The node records from which `_nodes` was built: those of the exchange, or the saved ones."""
         self._cluster: tuple[Binding | None, tuple[str, ...]] = (None, ())
-        """The binding and the voters, of which it was made too."""
+        """The binding and the voters from which `_nodes` was built."""
         self._nodes: KnownNodes
         self._connected_nodes: KnownNodes | None = None
-        """The nodes with whose addresses the transport works, if they are not the founders in the configuration."""
+        """The nodes last given to the transport. None while it still uses the founders in the configuration."""
 
     @property
     def nodes(self) -> KnownNodes:
@@ -67,10 +67,10 @@ class ClusterView:
 
     @property
     def feature_level(self) -> int:
-        """That of the cluster, as far as this node knows.
+        """The cluster's feature level, as far as this node knows.
 
-        After a restart, its log may not be applied yet. But if it has named nodes, the level is at least the first one
-        that has them.
+        After a restart, the log may not be applied yet. But a saved list of nodes proves that the level is at least the
+        one that introduced `AddNode`.
         """
         level = self._member.state.exchange.feature_level
         return max(level, FIRST_LEVELS[AddNode]) if self._kept_nodes.nodes else level
@@ -95,11 +95,14 @@ class ClusterView:
 
     @property
     def reaches_majority(self) -> bool:
-        """Of the nodes that vote, by this node's log: after a restart, it may hold voters that nothing else names."""
+        """Whether this node and its connected peers are a majority of the voters.
+
+        It takes the voters from the log. After a restart, the log may name voters that no other source has.
+        """
         return is_majority(self._member.raft.voters, {self._node_id, *self._transport.connected})
 
     def statuses(self) -> list[PeerStatus]:
-        """What is known of this node and of those that it connects to. An observer does not tell of other observers."""
+        """The status of this node and of each peer that it connects to. An observer does not list other observers."""
         now = self._clock()
         heard = {**self._member.heard, self._node_id: HeardReport(self._member.own_report(), now)}
         reachable = {self._node_id, *self._transport.connected}
@@ -119,13 +122,14 @@ class ClusterView:
 
     @property
     def next_vote(self) -> str:
-        """What this leader waits for before it gives a node its vote, or takes it; empty if it waits for nothing."""
+        """The reason why this leader's next change of the voters waits; empty if none waits."""
         return self._member.proposer.next_voters.reason
 
     def connect_to_peers(self) -> None:
-        """As soon as the log names them, or where there is no log yet: the founders know each other already.
+        """Give the transport the peers' addresses if the nodes have changed, and save the list.
 
-        After a restart, the log may need voters that the configuration does not name before any of it is applied.
+        A founder skips this until the log names nodes, since its transport already knows the other founders. The
+        exception is a restart with a log that is not applied yet, and has voters that the configuration does not name.
         """
         nodes = self.nodes
         own = self._config.node(self._node_id)
@@ -136,7 +140,7 @@ class ClusterView:
             self.keep_nodes()
 
     def warn_if_alone(self) -> None:
-        """Says what may help if the node has found no leader."""
+        """Log a warning with advice if the node has found no leader."""
         status, own = self._member.status, self._config.node(self._node_id)
         if status.leader is not None:
             return
@@ -155,7 +159,7 @@ class ClusterView:
             )
 
     def keep_nodes(self) -> None:
-        """For the next start, if the exchange has others than those that are kept."""
+        """Save the exchange's list of nodes for the next start, if it differs from the saved one."""
         state = self._member.state
         table = self._kept_nodes.newest(state)
         if table is state.exchange.nodes and table != self._kept_nodes.nodes:

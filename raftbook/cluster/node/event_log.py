@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a node writes to its log about leaders, clocks and submissions."""
+"""Writes a node's diagnostic log lines about leaders, clocks and submissions. This is not the Raft log."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ _log = get_logger()
 
 
 class LeadershipLog:
-    """A line for every change of the leader. `changes` counts how often another node than before became leader."""
+    """Logs every change of leader. `changes` counts how often a different node became leader."""
 
     def __init__(self, node_id: str) -> None:
         self.changes = 0
         self._node_id = node_id
         self._leader: str | None = None
-        """Who led at the last step."""
+        """The leader at the last step, if there was one."""
         self._last_leader: str | None = None
-        """Who led last, where nobody does."""
+        """The most recent leader. It stays set while there is none."""
 
     def observe(self, raft: RaftNode) -> None:
-        """After every step: O(1) where nothing has changed."""
+        """Log a change of leader since the last call. Call it after every step; O(1)."""
         leader = raft.leader
         if leader == self._leader:
             return
@@ -53,11 +53,14 @@ class LeadershipLog:
 
 
 TOLERANCE_S: Final = 1.0
-"""A clock that is further from the agreed one is wrong. With NTP they differ by milliseconds."""
+"""A clock counts as wrong if it is this far from the agreed clock. With NTP, clocks differ by milliseconds."""
 
 
 class DifferenceLog:
-    """Tells each difference between digests once. Somebody has to look, if it is not this node that halts."""
+    """Logs each digest difference once, and marks the comparison as failed.
+
+    Unless this node halts, an operator must act.
+    """
 
     def __init__(self, jobs: Jobs) -> None:
         self._jobs = jobs
@@ -76,20 +79,21 @@ class DifferenceLog:
 
 
 class ClockLog:
-    """A line when a clock turns wrong or right, and one when log time is ahead; to be told with every report.
+    """Logs when a clock becomes wrong or right again, and when log time is ahead. Call it with every report.
 
-    What is seen only once is not logged: a machine that has slept knows the others' clocks only after it hears them.
+    A deviation must be seen twice in a row. After a machine has slept, its view of the other clocks is wrong until it
+    hears from them.
     """
 
     def __init__(self) -> None:
         self._seen: dict[str, float] = {}
         self._told: dict[str, float] = {}
-        """By node whose clock is wrong: by how much, as the log has it."""
+        """The last logged deviation of each wrong clock, by node."""
         self._told_log_time = 0
         self._log_time_was_ahead = False
 
     def review_clocks(self, ahead_s: Mapping[str, float]) -> None:
-        """`ahead_s` says of each node how far its clock is ahead of the agreed one."""
+        """Log the clocks that became wrong or right. `ahead_s` has each node's lead over the agreed clock."""
         for node_id, now_s in ahead_s.items():
             lasts = abs(now_s - self._seen.get(node_id, now_s + TOLERANCE_S)) < TOLERANCE_S
             told_s = self._told.get(node_id)
@@ -98,7 +102,7 @@ class ClockLog:
                 _log.info("clock is right again", clock_of=node_id)
             elif lasts and abs(now_s) >= TOLERANCE_S and _is_news(told_s, now_s):
                 self._told[node_id] = now_s
-                # Of two clocks nobody knows which one is right.
+                # With only two clocks, either one may be the wrong one.
                 whose = f"the machine of {node_id}" if len(ahead_s) > 2 else f"the machines of {' and '.join(ahead_s)}"
                 _log.warning(
                     "clock is wrong", clock_of=node_id, ahead_s=round(now_s, 3), fix=f"check that NTP runs on {whose}"
@@ -106,7 +110,7 @@ class ClockLog:
         self._seen = dict(ahead_s)
 
     def review_log_time(self, log_time: int, ahead_s: float) -> None:
-        """Log time (ns) is so far ahead of the agreed clock."""
+        """Warn if `log_time` (ns) stays ahead of the agreed clock. `ahead_s` is its lead."""
         is_ahead = ahead_s >= TOLERANCE_S
         if is_ahead and self._log_time_was_ahead and log_time > self._told_log_time:
             self._told_log_time = log_time
@@ -120,12 +124,15 @@ class ClockLog:
 
 
 def _is_news(told_s: float | None, now_s: float) -> bool:
-    """Whether a wrong clock differs from what the log has by more than a slow drift."""
+    """Whether a wrong clock needs a log line: it has none yet, or has moved by more than a slow drift since."""
     return told_s is None or abs(now_s - told_s) >= max(TOLERANCE_S, abs(told_s) / 2)
 
 
 def log_refused_configuration(result: EntryResult) -> None:
-    """A cluster that is founded while a peer runs an earlier release does not know money. To be told of each entry."""
+    """Warn if this entry refused commands of the configuration. Call it for each entry.
+
+    That happens if a peer ran an earlier release when the cluster was founded: its feature level then has no money.
+    """
     if not result.runs or result.runs[0].origin != CONFIGURATION_ORIGIN:
         return
     refused = [event for execution in result for event in execution.events if isinstance(event, Rejection)]
@@ -141,7 +148,7 @@ def log_refused_configuration(result: EntryResult) -> None:
 
 
 def log_assets(assets: Sequence[AddAsset]) -> None:
-    """Says how much of each asset of the configuration there can be."""
+    """Log the largest possible total of each configured asset, and warn of assets with too many decimals."""
     if assets:
         _log.info("largest totals of the assets", totals={one.asset: largest_total(one.decimals) for one in assets})
     for asset, decimals, _ in assets:
@@ -152,13 +159,12 @@ def log_assets(assets: Sequence[AddAsset]) -> None:
 _is_wanted = logging.getLogger(__name__).isEnabledFor
 
 
-# A submission's life, at level debug: taken, executed on every node, answered. Each line has its name, as
-# `origin/sequence` in reports, so it can be followed over all nodes. At any other level this costs no more than asking
-# for the level.
+# The debug lines below trace a submission: taken, executed on every node, answered. Each has its id, `origin/sequence`
+# as in reports, so it can be followed across nodes. At other log levels, they cost only a check of the level.
 
 
 def log_taken(origin: str, first_sequence: int, commands: Sequence[Submission]) -> None:
-    """The line also has the id of the request."""
+    """Log each command that entered the intake. The logging context adds the id of the request."""
     if _is_wanted(logging.DEBUG):
         for sequence, command in enumerate(commands, first_sequence):
             kind = type(command.decoded() if isinstance(command, EncodedOrder) else command)
@@ -174,7 +180,7 @@ def log_unsettled(count: int) -> None:
 
 
 def log_refused(commands: Sequence[Submission], error: RaftbookError) -> None:
-    """Before they got names, so they have only that of their request."""
+    """Log commands that the intake refused. They have no submission ids, so the line has only the request's id."""
     if _is_wanted(logging.DEBUG):
         _log.debug("submissions refused", count=len(commands), code=error.code, error=str(error))
 

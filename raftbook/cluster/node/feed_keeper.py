@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""The feed on a node: it follows the replicated state, and tells those who deliver it when there is something new.
+"""Keeps a node's feed in step with the replicated state, and notifies the listeners that deliver it.
 
-Listeners hear of an execution in the second turn of the loop after it. Those who wait for their reports continue in
-that turn as well (the first one goes to `asyncio.wait`), and are answered first. Listeners hear of all new entries at
-once. While no listener is interested, the feed takes no turn of the loop.
+Listeners are called two turns of the event loop after an execution, once for all new entries. Clients that wait for
+their reports resume in that turn too (`asyncio.wait` takes the first), and are answered first. While no listener is
+interested, nothing is scheduled.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from raftbook.vocabulary.execution import EntryResult
 
 
 class FeedKeeper:
-    """It hears what a ReplicaObserver does, and belongs to the node's loop. `feed` holds all that is applied."""
+    """Updates `feed` with each applied entry. Use it only on the node's event loop."""
 
     def __init__(
         self, state: Callable[[], StateMachine], *, events_kept: int, run: Callable[[Callable[[], None]], None]
     ) -> None:
-        """`state` gives the replicated state as it is now; `run` calls, and halts the node on what that raises."""
+        """`state` returns the current replicated state. `run` calls a function, and halts the node if that raises."""
         self._state = state
         self._run = run
         machine = state()
@@ -39,7 +39,7 @@ class FeedKeeper:
         self._listeners.append(listener)
         self._interests.append(is_interested)
 
-    # What the log tells.
+    # Callbacks from the replica (see ReplicaObserver).
 
     def executed(self, result: EntryResult) -> None:
         self.feed.apply(result)

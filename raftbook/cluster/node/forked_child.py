@@ -1,4 +1,4 @@
-"""Long work on the state as it is now, beside a node that goes on: a forked child has it as it was at the fork."""
+"""Runs long work in a forked child. The child sees the state as it was at the fork, while the node keeps running."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _log = get_logger()
 CHILD_DONE: Final = 0
 CHILD_FAILED: Final = 1
 CHILD_DIVERGED: Final = 2
-"""It found the state to be wrong (StateDivergedError)."""
+"""The exit code of a child that found the state inconsistent (StateDivergedError)."""
 
 _STANDARD_ERROR: Final = 2
 KEPT_DESCRIPTOR: Final = 3
@@ -43,7 +43,7 @@ class Outcome:
             raise StorageError(f"cannot start a process: {error}") from error
 
     def record(self, work: Callable[[], object]) -> None:
-        """Does the `work`, in the child."""
+        """Run `work` in the child. If it raises, store the cause for the parent, and raise again."""
         try:
             work()
         except Exception as error:
@@ -51,7 +51,7 @@ class Outcome:
             raise
 
     def describe(self, code: int) -> str:
-        """As `how_it_ended`, with the cause."""
+        """Describe how the child ended, from its exit code and the recorded cause."""
         cause = self._shared[:].rstrip(b"\0").decode(errors="replace")
         return how_it_ended(code) + (cause and f": {cause}")
 
@@ -72,7 +72,7 @@ Fork = Callable[[Iterable[Encode]], Child]
 
 
 class ForkedWriter(Outcome):
-    """A real Child. It has only one of the `files` in memory at a time. Raises as `fork_child` does."""
+    """A forked Child that encodes and writes `files`, with one in memory at a time. Raises as `fork_child` does."""
 
     def __init__(self, files: Iterable[Encode]) -> None:
         super().__init__()
@@ -87,10 +87,10 @@ class ForkedWriter(Outcome):
 
 
 def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
-    """The id of a process that does `work`, and ends with a `CHILD_…` code. Stalls for the fork alone.
+    """Fork a child that runs `work` and exits with a `CHILD_…` code. Returns its process id without waiting.
 
-    It has no open descriptor but the standard ones and, as number 3, `keep`. The caller has to wait for its end.
-    Raises StorageError if the system has no room for another process.
+    The child keeps only the standard descriptors and `keep`, which becomes descriptor 3. The caller must reap the
+    child. Raises StorageError if the fork fails.
     """
     # The child never collects garbage. It would run the finalizers of the parent's objects, and copy every shared page.
     collects = gc.isenabled()
@@ -121,8 +121,8 @@ def _fork() -> int:
 def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
     code = CHILD_FAILED
     try:
-        # A signal to all processes of a node is the node's to obey: it ends this one. Without this line Python would
-        # write to the node's loop as well, over a socket that is closed below, and print that it cannot.
+        # The parent handles a signal sent to the whole process group, and ends this child. Without this line, Python
+        # would also write to the parent loop's wakeup socket, which is closed below, and print an error.
         signal.set_wakeup_fd(-1)
         # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.
         first_closed = KEPT_DESCRIPTOR
@@ -143,7 +143,7 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
 
 
 async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -> bytes:
-    """What `compute` makes of the state as it is now, on the running loop.
+    """Run `compute` in a forked child, on the state as it is now, and return its result.
 
     Raises:
         NotReadyError: it took longer than `timeout_s`, or the child failed.
@@ -159,7 +159,7 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
 
 
 async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
-    """All of `pieces`. A child iterates over them, so they are made from the state as it is now.
+    """Iterate over `pieces` in a forked child, and return them. So all are made from the state as it is now.
 
     Raises NotReadyError if the child fails or stays silent, and StorageError as `fork_child` does.
     """
@@ -180,7 +180,7 @@ async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
             _log.error("a process that computed an answer has ended", error=cause)
             raise NotReadyError(f"the process that computes it {cause}")
         finally:
-            # Of no use any more; until its end is taken note of, its id is nobody else's.
+            # The child is no longer needed. Killing it is safe: its id cannot be reused until it is reaped.
             if not ended:
                 os.kill(process_id, signal.SIGKILL)
                 _reap(process_id)
@@ -189,20 +189,20 @@ async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
 
 
 def _write(pieces: Iterable[bytes]) -> None:
-    """Each piece comes after its length plus 1. A 0 says that all have come."""
+    """Write the pieces to the parent's pipe, each prefixed with its length plus 1. A prefix of 0 marks the end."""
     with open(KEPT_DESCRIPTOR, "wb", closefd=False) as pipe:
         pipe.writelines((len(piece) + 1).to_bytes(_LENGTH_BYTES) + piece for piece in pieces)
         pipe.write(bytes(_LENGTH_BYTES))
 
 
 def _reap(process_id: int) -> None:
-    """Take note of a child's end, now or later. It uses a timer, since a task can be cancelled."""
+    """Reap a child, polling until it has exited. It uses a timer, since a task could be cancelled."""
     if os.waitpid(process_id, os.WNOHANG)[0] == 0:
         asyncio.get_running_loop().call_later(_END_INTERVAL_S, _reap, process_id)
 
 
 async def _read(descriptor: int) -> list[bytes] | None:
-    """Reads until the child has ended, a little in each turn of the loop. None if it has not written all."""
+    """Read the child's pieces until the pipe closes, a chunk per turn of the loop. None if they are incomplete."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     pieces: list[bytes] = []
     rest = bytearray()

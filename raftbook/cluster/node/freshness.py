@@ -1,4 +1,4 @@
-"""Is the state that this node tells the latest one?
+"""Detects that this node's state may be stale.
 
 A node that is cut off from the majority keeps its books and answers from them, while the others trade on. It cannot see
 what they do, but it can see that nobody confirms its state any more:
@@ -10,7 +10,7 @@ what they do, but it can see that nobody confirms its state any more:
 | has no leader | never |
 
 An election is no reason for alarm, so the state counts as stale only after `stale_after_s` without a confirmation. It
-is stale as well from the start of the node until the first one: it may have been away for long.
+is also stale from the node's start until the first confirmation, since the node may have been down for long.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from raftbook.cluster.member.member import Member
 
 LEAST_STALE_AFTER_S: Final = 3.0
-"""Several elections long, with the default times."""
+"""The minimum of `stale_after_s`. With the default timeouts, it covers several elections."""
 _NS: Final = 1_000_000_000
 
 
@@ -32,9 +32,9 @@ class Confirmation(NamedTuple):
 
 
 class Freshness:
-    """`stale_since` is the time (ns since the epoch) from which on the state may be out of date; None while it is not.
+    """Tracks whether the state is stale. Pure: the caller passes the time to `review`.
 
-    Pure: `review` is told what time it is.
+    `stale_since` is the time (ns since the epoch) since which the state may be out of date, or None if it is fresh.
     """
 
     def __init__(self, stale_after_s: float, stale_since: int) -> None:
@@ -46,7 +46,7 @@ class Freshness:
         self._was_overdue = True
 
     def review(self, latest: Confirmation | None, applied_index: int, now: float, wall_clock_ns: int) -> None:
-        """To be called every so often, with what the node knows by now."""
+        """Update `stale_since` from the latest confirmation and the applied index. Call it periodically."""
         if latest is not None and applied_index >= latest.commit_index:
             self._confirmed_at, self._to_reach = latest.at, None
         elif self._to_reach is None:
@@ -58,13 +58,13 @@ class Freshness:
         if not is_overdue:
             self.stale_since = None
         elif self.stale_since is None and self._was_overdue:
-            # At the second look: a node that stood still reads what came meanwhile before it judges.
+            # Require two overdue reviews in a row, so that a stalled node first reads the reports that came meanwhile.
             self.stale_since = wall_clock_ns - int(unconfirmed_s * _NS)
         self._was_overdue = is_overdue
 
 
 def latest_confirmation(member: Member, now: float) -> Confirmation | None:
-    """By what this member has heard; `now` on its clock."""
+    """Return the newest confirmation in the reports that `member` has received, or None. `now` is on its clock."""
     raft, heard = member.raft, member.heard
     if not raft.leads:
         leaders = heard.get(raft.leader) if raft.leader is not None else None
@@ -73,6 +73,6 @@ def latest_confirmation(member: Member, now: float) -> Confirmation | None:
         return None  # It has yet to apply what earlier leaders committed.
     peers_needed = len(raft.voters) // 2
     heard_at = sorted([heard[voter].at for voter in raft.voters if voter in heard], reverse=True)[:peers_needed]
-    # A leader that has not heard so many yet has just begun, with their votes.
+    # A leader with too few reports was just elected, so its votes count as the confirmation.
     confirmed_at = heard_at[-1] if heard_at and len(heard_at) == peers_needed else now
     return Confirmation(confirmed_at, raft.commit_index)

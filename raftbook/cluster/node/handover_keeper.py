@@ -1,8 +1,8 @@
 """Signs a handover whenever the log changes the list of voters, and collects the signatures of the other nodes.
 
-A node signs only a change that it has executed itself. All nodes then write the same text, since it follows from the
-log. They tell each other the signatures, and all that they have when they connect. So a new node
-gets the whole chain, and the replicated state needs none of it.
+A handover is a signed note that links the old list of voters to the new one. A node signs only a change that it has
+executed itself. All nodes write the same text, since it follows from the log. They exchange new signatures, and send
+all their handovers when they connect. So a new node gets the whole chain, which need not be in the replicated state.
 
 Any node can write a key for another voter into the log. So each node names its own key when it connects, and nobody
 signs a handover that replaces a key which its voter has never named. Such a key never enters the chain.
@@ -42,9 +42,9 @@ _log = get_logger()
 HANDOVERS_NAME: Final = "handovers.json"
 MOST_KEPT: Final = 2 * MOST_HANDOVERS
 MOST_KEYS: Final = 4
-"""How many keys of each peer a node remembers. A new key arrives before the log replaces the old one."""
+"""The number of keys remembered for each peer. A new key arrives before the log replaces the old one."""
 AWAITED_S: Final = 10.0
-"""How long the signatures of a handover may take. Then the node logs a warning."""
+"""The time allowed for collecting a handover's signatures. After it, the node logs a warning."""
 
 _Table = Mapping[str, NodeRecord]
 
@@ -65,7 +65,10 @@ def _list_of(table: _Table, cluster_id: str) -> Voters:
 
 
 class HandoverKeeper:
-    """All methods belong to the node's loop. `on_disk` runs a function where the node writes its files."""
+    """Signs, exchanges and stores handovers. Use it only on the node's event loop.
+
+    `on_disk` runs a function in the thread that writes the node's files.
+    """
 
     def __init__(
         self,
@@ -93,7 +96,7 @@ class HandoverKeeper:
 
     @property
     def handovers(self) -> Iterable[Handover]:
-        """Also those that lack signatures."""
+        """All known handovers, including those that still lack signatures."""
         return self._by_text.values()
 
     @property
@@ -104,7 +107,7 @@ class HandoverKeeper:
     def restored(self, state: StateMachine) -> None:
         """Begins with the nodes of a snapshot. This node has not seen the changes before it."""
         self.table: _Table = state.exchange.nodes
-        """The nodes that it has seen last. Call `changed` after each entry that replaces them."""
+        """The node records seen last. Call `changed` after each entry that replaces them."""
         self._signing_table = self.table if _can_sign(self.table) else None
 
     def changed(self, state: StateMachine, log_time_now: int) -> None:
@@ -120,12 +123,12 @@ class HandoverKeeper:
         old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
         if old.version < new.version:
             text = handover_text(old, new, End(exchange.time, state.index, exchange.writer.last_trade_id))
-            if log_time_now - exchange.time < AWAITED_S * 1e9:  # Otherwise the node replays the past.
+            if log_time_now - exchange.time < AWAITED_S * 1e9:  # An older entry is only being replayed.
                 self._awaited[text] = asyncio.get_running_loop().time()
             self._take(self._signer.sign(text) if self._vouches(old, new) else Note(text, ()), is_executed=True)
 
     def _vouches(self, old: Voters, new: Voters) -> bool:
-        """Whether each key that a voter gives up was really its own.
+        """Whether this node may sign the handover: each key that it drops was announced by that key's own voter.
 
         A change of the voters themselves needs no such proof, since `check_receipt` does not rely on it.
         """
@@ -176,7 +179,7 @@ class HandoverKeeper:
         self._is_stored = False
 
     def _drop_one(self) -> None:
-        """Drops the oldest that the current list does not carry, so that false ones cannot push the chain out."""
+        """Drop the oldest handover, preferring one outside the current chain, so that false ones cannot evict it."""
         table, binding = self._signing_table, self._folder.binding
         chain = (
             [] if table is None or binding is None else chain_to(_list_of(table, binding.cluster_id), self.handovers)

@@ -1,7 +1,7 @@
 """Sends applied events to the history process, and queries it.
 
-The loop only collects bytes, and sends them four times a second, or when somebody asks. What the process has not
-confirmed is kept, and sent again if the process has to be started again.
+The event loop only collects the events' bytes. It sends them four times a second, and before each query. Messages are
+kept until the process confirms them, and are sent again if the process restarts.
 """
 
 from __future__ import annotations
@@ -65,19 +65,20 @@ _AnswerT = TypeVar("_AnswerT")
 _SEND_S: Final = 0.25
 _SEND_BYTES: Final = 1 << 20
 _MOST_WAITING_BYTES: Final = 256 << 20
-"""If the process has not confirmed so much, it is started again. Other nodes or the log have what it misses.
+"""The limit on unconfirmed bytes. Above it, the process is restarted, and fills the gap from peers or the log.
 
-Only the older half is dropped. A long replay reaches this limit, and the file lacks only its end, maybe on all nodes.
+Only the older half of the messages is dropped. A long replay reaches this limit, and the history file then lacks only
+the newest part, maybe on all nodes.
 """
 _RESTART_S: Final = 1.0
 _ENDS_OF_A_FAULT: Final = 2
-"""If the process ends so often in a row without keeping anything, the history counts as failing."""
+"""The history counts as failing once its process has exited this many times in a row without storing anything."""
 _SNAPSHOT_WAITS_S: Final = 60.0
 _READ_BYTES: Final = 1 << 20
 _STOP_S: Final = 5.0
 _WITNESSES: Final = 100
 _TELL_TIME_S: Final = 60.0
-"""How often the process gets the cluster's time. Each time, it removes what is older than `keep_days`."""
+"""The interval for sending the cluster's time to the process, which then removes records older than `keep_days`."""
 _AWAIT_TIME_S: Final = 1.0
 """The pause before the next attempt, if the node does not know the cluster's time."""
 
@@ -94,7 +95,7 @@ class Writer(Protocol):
 
 
 class HistoryKeeper:
-    """It hears what a ReplicaObserver does. All methods belong to the node's loop."""
+    """Runs the history process, restarts it, and sends it events and queries. Use it only on the node's event loop."""
 
     def __init__(
         self,
@@ -112,7 +113,7 @@ class HistoryKeeper:
         self._time_timer: asyncio.TimerHandle | None = None
         self._on_missing: Callable[[Missing], None] = lambda _missing: None
         self._index = self._told_index = state().index
-        # Since the last message:
+        # The results collected since the last message to the process:
         self._results: list[EntryResult] = []
         self._size_bytes = 0
         self._has_changes = False
@@ -124,20 +125,23 @@ class HistoryKeeper:
         self._queries = 0
         self._synced_index = 0
         self._found: Found | None = None
-        """What the file had when the process began, until the log has come as far."""
+        """The process's description of its file at startup.
+
+        It is kept until the log is applied up to the file's index.
+        """
         self._beginnings = [(state().index, state().chain_digest)]
-        """The states that this node has started from, or got as snapshots."""
+        """The (index, chain digest) of the state at this node's start, and of each snapshot installed since."""
         self._is_confirmed = False
-        """Whether the file has been found right since the node started."""
+        """Whether the history file has been confirmed to match the log since the node started."""
         self._snapshot_waits: tuple[int, float] | None = None
         """The index of a snapshot that waits for the history, and since when."""
         self._has_asked_to_sync = False
         self._trouble = ""
         """Why the process that runs now cannot write."""
         self._ends = 0
-        """How often the process has ended since it last kept something."""
+        """The number of times the process has exited since it last stored something."""
         self._cause = ""
-        """Why the process that runs now ends, if it has said so or the node kills it."""
+        """The reason why the current process exits, if it has reported one or the node kills it."""
         self._last_cause = ""
         self._exit_code = 0
         self._process: Process | None = None
@@ -146,15 +150,15 @@ class HistoryKeeper:
         self._is_stopping = False
         self._is_first_process = True
         self.used_ratio = 0.0
-        """The share of its room that the history takes."""
+        """The fraction of its allowed size that the history uses."""
 
     def start(self, on_missing: Callable[[Missing], None]) -> None:
-        """`on_missing` is to look for what other nodes have, and to call `supply`."""
+        """Start the history process. `on_missing` is called for each gap; it must fetch the items and call `supply`."""
         self._on_missing = on_missing
         self._running = self._loop.create_task(self._run(), name="history")
 
     async def stop(self) -> None:
-        """Returns when the process has kept what was told, and has ended."""
+        """Send the remaining events, and wait until the process has stored them and exited. Kill it after `_STOP_S`."""
         self._tell()
         self._is_stopping = True
         if self._running is None:
@@ -174,10 +178,10 @@ class HistoryKeeper:
             return f"its process has ended {self._ends} times in a row: {self._last_cause}"
         return self._trouble or None
 
-    # What the log tells.
+    # Callbacks from the replica (see ReplicaObserver).
 
     def executed(self, result: EntryResult) -> None:
-        """An entry is applied. O(1)."""
+        """Collect an applied entry's result for the next message to the process. O(1)."""
         if not self._has_changes and self._state().exchange.feature_level >= CHANGES_LEVEL:
             self._tell()  # The entries before this one have a lower level.
             self._has_changes = True
@@ -195,7 +199,7 @@ class HistoryKeeper:
             self._timer = self._loop.call_later(_SEND_S, self._tell)
 
     def restored(self) -> None:
-        """A snapshot has replaced the state: what led to it is missing."""
+        """Tell the process that a snapshot has replaced the state. The skipped entries become a gap in the history."""
         self._tell()
         self._index = self._told_index = self._state().index
         self._beginnings.append((self._index, self._state().chain_digest))
@@ -204,7 +208,7 @@ class HistoryKeeper:
             self._compare(self._found)
 
     def _tell(self, *, is_due: bool = False) -> None:
-        """Send what the log led to since the last time. `is_due`: also if that is nothing."""
+        """Send the events collected since the last message. With `is_due`, send even if no entry was applied."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -235,7 +239,10 @@ class HistoryKeeper:
         self._time_timer = self._loop.call_later(pause_s, self._tell_time)
 
     def _compare(self, found: Found) -> None:
-        """The file may be from another life of this node, such as one before a backup was restored."""
+        """Confirm that the history file matches this log, or send the process evidence to check it against.
+
+        The file may belong to another log, such as the one from before a backup was restored.
+        """
         state = self._state()
         is_final = state.index >= found.index
         self._found = None if is_final else found
@@ -254,10 +261,10 @@ class HistoryKeeper:
     # Queries.
 
     async def ask(self, query: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
-        """The answer, which is of this `kind`. It is that of all that is applied now.
+        """Send a query to the history, and return its answer as `kind`. It covers all entries applied so far.
 
-        Raises NotReadyError if the history does not know all of that, or not in time. The search ends then, and also
-        if the caller is canceled.
+        Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The
+        process then drops the query, as it does if the caller is cancelled.
         """
         self._tell()
         self._queries += 1
@@ -277,10 +284,10 @@ class HistoryKeeper:
                 self._write(frame(Forget(number)))
 
     def has_synced(self, index: int) -> bool:
-        """Whether a snapshot at `index` may replace the log before it. If not, ask again.
+        """Whether the history is on disk up to `index`. If not, this requests a sync; call it again later.
 
-        The node can then start from that snapshot, and nothing is missing in the history. If the history is in
-        trouble, the log does not wait for it for long.
+        A snapshot waits for this before it replaces log entries, so that a restart from it leaves no gap in the
+        history. After `_SNAPSHOT_WAITS_S` it returns True anyway: a failing history must not block compaction.
         """
         now = self._loop.time()
         if self._synced_index >= index:
@@ -300,7 +307,10 @@ class HistoryKeeper:
     # The process.
 
     def _write(self, message: bytes) -> None:
-        """What the process does not get now, it gets when it has started."""
+        """Send a message if the process is running.
+
+        `_talk` sends unconfirmed events and open queries to the next one.
+        """
         # uvloop closes the connection when a write finds the process gone, and raises at the next one.
         if self._writer is not None and not self._writer.is_closing() and not self._is_stopping:
             self._writer.write(message)
@@ -326,7 +336,7 @@ class HistoryKeeper:
             await asyncio.sleep(_RESTART_S)
 
     def _start_process(self, connection: socket.socket) -> Process:
-        """It takes a millisecond."""
+        """Start the history process, and pass it `connection`. This blocks the loop for about a millisecond."""
         settings, descriptor = msgspec.json.encode(self._settings).decode(), connection.fileno()
         command = (
             *module_command("raftbook.records.history.worker.process"),
@@ -369,7 +379,7 @@ class HistoryKeeper:
             self._exit_code = self._process.wait()
 
     async def _talk(self, reader: asyncio.StreamReader, writer: Writer) -> None:
-        """Send a new process all that is unconfirmed, and hear what it says until it ends."""
+        """Send a new process all unconfirmed events and open queries. Then handle its messages until it exits."""
         self._writer = writer
         try:
             for _, told in self._waiting:
@@ -432,7 +442,10 @@ class HistoryKeeper:
 
 
 def _counted_bytes(message: bytes) -> int:
-    """One huge entry must not reach the limit by itself. All nodes would drop it, so none could supply it later."""
+    """The size that a message counts against `_MOST_WAITING_BYTES`: at most half of that limit.
+
+    One huge entry must not reach the limit by itself. All nodes would drop it, so none could supply it later.
+    """
     return min(len(message), _MOST_WAITING_BYTES // 2)
 
 

@@ -1,9 +1,9 @@
-"""What the history of a node misses, it gets from the other nodes or from its own log.
+"""Fills the gaps in a node's history from its peers or its own log, and answers the peers' requests.
 
-A node misses a part of the log after it got a snapshot, and all of it if its history was lost. It asks one node after
-the other, a page at a time. If none has the next part, it executes its own log again, which costs more. If that lacks
-the part too, it goes on with a gap, in which it has only the latest trades of its state.
-The history asks for its gaps again and again.
+The history has a gap after the node installed a snapshot, and lacks everything if its file was lost. The node asks one
+peer after another, a page at a time. If none has the next part, it replays its own log, which costs more. If the log
+lacks the part too, the gap stays, filled only with the recent trades that the state holds. The history keeps asking for
+its gaps.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ _log = get_logger()
 
 ANSWER_TIMEOUT_S: Final = 10.0
 PATIENCE_S: Final = 10.0
-"""So long a node asks its peers in vain before it goes on without what is missing."""
+"""The time that a node keeps asking its peers for a missing part before it goes on without them."""
 
 
 @dataclass(eq=False)
 class HistorySupply:
-    """All methods belong to the node's loop."""
+    """Fetches and serves missing pages of the history. Use it only on the node's event loop."""
 
     _keeper: HistoryKeeper
     _transport: PeerTransport
@@ -59,9 +59,9 @@ class HistorySupply:
     _missing: Missing | None = None
     _logged_up_to: int = 0
     _since: float = 0.0
-    """When something came last, or was missing first."""
+    """The time at which the history asked for the part that is now missing."""
     _asked: tuple[str, float] | None = None
-    """Whom this node asks now, and since when."""
+    """The peer whose answer is awaited, and the time of the request."""
     _unable: dict[str, int | None] = field(default_factory=dict)
     """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
     _silent_at: dict[str, float] = field(default_factory=dict)
@@ -74,10 +74,10 @@ class HistorySupply:
         else:
             self._able.discard(peer)
 
-    # What this node misses.
+    # Filling this node's gaps.
 
     def missing(self, missing: Missing) -> None:
-        """The history asks for the next part."""
+        """Start fetching a part that the history process reports as missing."""
         if missing.is_urgent and missing.up_to > self._logged_up_to:
             self._logged_up_to = missing.up_to
             _log.info("the history gets what it misses from other nodes", after=missing.after, up_to=missing.up_to)
@@ -87,7 +87,7 @@ class HistorySupply:
         self._ask()
 
     def review(self) -> None:
-        """To be called every so often."""
+        """Ask the next source if the last one has timed out, disconnected or failed. Call it periodically."""
         if self._missing is None or (self._awaits_replay and self._replay.is_running):
             return
         if self._asked is not None:
@@ -155,7 +155,7 @@ class HistorySupply:
             self._supply(missing, items)
 
     def _latest_trades(self, up_to: int) -> list[bytes]:
-        """As many as follow each other without a gap. O(books and those trades)."""
+        """The state's latest trades with consecutive ids up to log index `up_to`, oldest first. O(books + trades)."""
         books = self._state().exchange.catalog.unarchived()
         latest: list[bytes] = []
         oldest_id = 0
@@ -172,10 +172,10 @@ class HistorySupply:
         self._missing = self._asked = None
         self._keeper.supply(missing, items)
 
-    # What others miss.
+    # Answering the peers' requests.
 
     def requested(self, peer: str, request: HistoryRequest) -> None:
-        """One request of each peer is answered at a time."""
+        """Answer a peer's request for a page of history. It is ignored while that peer's last one is being answered."""
         if self._missing is not None and self._missing.is_urgent:
             # This history answers nothing while it waits, perhaps for that peer. An empty page means "not yet".
             self._transport.send(peer, HistoryPage(request.after, request.offset, 0, request.after, 0, compress([])))

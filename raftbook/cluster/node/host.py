@@ -18,14 +18,17 @@ from raftbook.cluster.node.snapshots import Prepare, prepare
 
 @dataclass(frozen=True, kw_only=True)
 class Host:
-    """The defaults are those of a real process. Each node needs a host of its own."""
+    """A node's clocks, randomness, threads and child processes, which the simulator replaces.
+
+    The defaults are those of a real process. Each node needs a host of its own.
+    """
 
     halt: Callable[[BaseException], None]
     """Ends the process at once."""
     on_long_work: Callable[[], None] = lambda: None
     """Tells a watchdog that the node is alive, in the middle of a long entry."""
     clock: Callable[[], float] = time.monotonic
-    """It is not the event loop's clock, because that of uvloop has only milliseconds."""
+    """Monotonic seconds. The event loop's clock is not used, because uvloop's has only millisecond resolution."""
     wall_clock_ns: Callable[[], int] = time.time_ns
     random: Random = field(default_factory=Random)
     """Draws timeouts and the public id of a cluster."""

@@ -1,9 +1,10 @@
-"""Which nodes belong to the cluster: those that the log names. Before it names any, those of the configuration.
+"""Lists the nodes of the cluster: those in the log, or those in the configuration until the log names any.
 
-After a restart, a node needs some time or a leader to apply its log. Until then it uses the nodes that it knew last.
-Its configuration need not name those that it needs for a majority.
+After a restart, a node needs some time or a leader to apply its log. Until then it uses the list that it saved last,
+because its configuration may not name the nodes that it needs for a majority.
 
-A node is dialled at its address in the log, and at that in the configuration: all machines may have moved at once.
+A peer is dialled both at its address in the log and at the one in the configuration, since all machines may have moved
+at once.
 """
 
 from __future__ import annotations
@@ -26,9 +27,10 @@ _decode: Final = msgspec.json.Decoder(tuple[int, list[NodeRecord]]).decode
 
 
 class KnownNodes(NamedTuple):
-    """`members` belong to the cluster now, `ids` have at some time. `peers` are those that this node connects to.
+    """The nodes of the cluster, and their addresses.
 
-    An observer connects to no other observer.
+    `members` are the current nodes, and `ids` also includes removed ones. `peers` are the nodes that this one connects
+    to. An observer connects to no other observer.
     """
 
     ids: frozenset[str]
@@ -45,7 +47,7 @@ def known_nodes(
     binding: Binding | None = None,
     voters: tuple[str, ...] = (),
 ) -> KnownNodes:
-    """`table` is the one of the exchange, and `node_id` this node. O(nodes)."""
+    """Build the view of node `node_id` from the exchange's node `table`, or from `config` if it is empty. O(nodes)."""
     records = table or {
         node.id: NodeRecord(node.id, node.peer_address, node.api_address, is_voter=not node.joins, added_at=0)
         for node in config.nodes
@@ -53,8 +55,8 @@ def known_nodes(
     members = tuple(record for record in records.values() if record.removed_at is None)
     votes = any(record.is_voter for record in members if record.node_id == node_id)
     configured = {node.id: node.peer for node in config.nodes}
-    # What the log says of the time before a recovery is about another cluster, which may still run. Those that vote
-    # belong to this one.
+    # Ignore addresses logged before a recovery: they belong to the old cluster, which may still run. The current voters
+    # are an exception, since they belong to this cluster.
     recovered_at = binding.since_index if binding is not None and binding.is_recovered else -1
 
     def addresses_of(record: NodeRecord) -> tuple[Address, ...]:
@@ -76,14 +78,17 @@ def known_nodes(
 
 
 def founders_of(config: Config, table: Mapping[str, NodeRecord]) -> tuple[str, ...]:
-    """Those that vote until the log has a list of voters. Once the log names them, no configuration changes that."""
+    """Return the founders, which vote until the log has a list of voters.
+
+    They are the first nodes that the log added. The configuration counts only while the log has none.
+    """
     first = min((record.added_at for record in table.values()), default=0)
     named = tuple(record.node_id for record in table.values() if record.added_at == first)
     return named or tuple(node.id for node in config.founders)
 
 
 def _address_of(text: str) -> Address | None:
-    """None if nothing can listen there: the log may hold a port above 65535."""
+    """Parse an address, or return None if it is not valid. The log may hold a port above 65535."""
     try:
         return parse_address(text)
     except ConfigError:
@@ -91,14 +96,14 @@ def _address_of(text: str) -> Address | None:
 
 
 class KeptNodes(NamedTuple):
-    """The nodes in the exchange, as they were at a log index."""
+    """The exchange's node records at a log index, saved in a file for the next start."""
 
     log_index: int = 0
     nodes: Mapping[str, NodeRecord] = {}
 
     @classmethod
     def read(cls, disk: ReadableDisk) -> KeptNodes:
-        """What `write` has left in the node's folder. Nothing, if the file is damaged or of a later release."""
+        """Load the saved nodes. The result is empty if the file is missing, damaged or from a later release."""
         try:
             log_index, nodes = _decode(disk.read(NODES_NAME) if NODES_NAME in disk.names() else b"")
         except msgspec.DecodeError:
@@ -106,7 +111,7 @@ class KeptNodes(NamedTuple):
         return cls(log_index, {node.node_id: node for node in nodes})
 
     def newest(self, state: StateMachine) -> Mapping[str, NodeRecord]:
-        """These nodes, or those of the state if it has come as far."""
+        """Return the state's nodes if it has reached `log_index`, or else the saved ones."""
         return state.exchange.nodes if state.index >= self.log_index else self.nodes
 
     def write(self, disk: Disk) -> None:

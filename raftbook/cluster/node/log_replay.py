@@ -1,4 +1,4 @@
-"""Asks the node's own log for what its history misses. A process executes the log (offline/history_pages.py)."""
+"""Fills gaps in the history by replaying the node's own log in a child process (offline/history_pages.py)."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _log = get_logger()
 
 _RETRY_S: Final = 60.0
 _IDLE_S: Final = 10.0
-"""The process has a state of its own in memory, so it ends when nothing is asked for so long."""
+"""The replay process is ended after this long without a request, since it holds a whole state in memory."""
 _PAGE_S: Final = 600.0
 _READ_BYTES: Final = 1 << 20
 
 
 @dataclass(eq=False)
 class LogReplay:
-    """All methods belong to the node's loop."""
+    """Starts the replay process on demand, and asks it for pages. Use it only on the node's event loop."""
 
     _folder: str
     _held: Callable[[], Span]
@@ -40,11 +40,14 @@ class LogReplay:
     _jobs: Jobs
     _clock: Callable[[], float]
     complete_from: int = 0
-    """The log is known to have nothing before this index. A replay needs a snapshot to begin with."""
+    """The first index that a replay can supply, as far as is known. A replay needs a snapshot to start from."""
     _not_before: float = float("-inf")
     _running: asyncio.Task[None] | None = None
     _read_up_to: int = 0
-    """The process reads the log once, at its start. Later entries in its copy may not be committed."""
+    """The last index that the running process may supply.
+
+    It reads the log once, and later entries may be uncommitted.
+    """
     _asked: asyncio.Queue[Missing] = field(default_factory=asyncio.Queue)
 
     @property
@@ -57,7 +60,7 @@ class LogReplay:
         return is_held and missing.after + 1 >= self.complete_from and self._clock() >= self._not_before
 
     def ask(self, missing: Missing, on_page: Callable[[Missing, Items], None]) -> None:
-        """Asks for what the log `may_have`. If no page comes, `is_running` becomes false."""
+        """Request a part for which `may_have` is true; `on_page` gets it. On failure, `is_running` becomes false."""
         if missing.up_to > self._read_up_to:
             self._end()
             self._read_up_to, self._asked = self._held().up_to, asyncio.Queue()
@@ -89,7 +92,7 @@ class LogReplay:
             self._not_before = self._clock() + _RETRY_S
 
     async def _serve(self, on_page: Callable[[Missing, Items], None]) -> str:
-        """Runs one process. Returns the cause of its failure, or nothing if it is no longer needed."""
+        """Runs one replay process. Returns the cause of its failure, or "" if it was ended for being idle."""
         own, other = socket.socketpair()
         reader, writer = await asyncio.open_unix_connection(sock=own)
         with closing(writer):
@@ -106,7 +109,7 @@ class LogReplay:
     async def _talk(
         self, answer_to: Callable[[Missing], Awaitable[Items | str]], on_page: Callable[[Missing, Items], None]
     ) -> str | None:
-        """Returns the first answer that is not a page, or None if nothing more is asked."""
+        """Pass requests to the process, and its pages to `on_page`. Returns its error text, or None once it is idle."""
         while True:
             try:
                 missing = await asyncio.wait_for(self._asked.get(), _IDLE_S)
@@ -121,7 +124,7 @@ class LogReplay:
 
 
 async def _answer_to(missing: Missing, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Items | str:
-    """Returns an empty text if the process has ended."""
+    """Send one request to the process. Returns its page, its error text, or "" if it has exited."""
     frames = Frames()
     if not writer.is_closing():
         writer.write(frame(missing))

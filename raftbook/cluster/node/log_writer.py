@@ -23,11 +23,10 @@ from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAhe
 
 
 class _Calls:
-    """Functions on their way from one thread to another, which waits at `reading`.
+    """A queue of functions from one thread to another. The receiver waits on the descriptor `reading`.
 
-    A pipe announces them, because Python releases the interpreter while it writes to one. A thread that is woken by a
-    queue, or by the loop's `call_soon_threadsafe`, finds the interpreter taken. With few processors, that costs half a
-    millisecond an order.
+    A pipe wakes the receiver, because Python releases the GIL while it writes to one. A thread that is woken by a queue
+    or by `call_soon_threadsafe` finds the GIL taken. With few processors, that costs half a millisecond per order.
     """
 
     def __init__(self) -> None:
@@ -39,7 +38,7 @@ class _Calls:
         os.write(self._writing, b"!")
 
     def take(self) -> Callable[[], None]:
-        """Waits until there is one."""
+        """Return the next function, blocking until there is one."""
         os.read(self.reading, 1)
         return self._waiting.popleft()
 
@@ -49,24 +48,24 @@ class _Calls:
 
 
 class Worker(Protocol):
-    """Does work beside the loop, one piece after the other."""
+    """Runs functions off the event loop, one at a time. In a real node, it is a thread."""
 
     def start(self, on_failure: Callable[[BaseException], None]) -> None:
         """`on_failure` is called on the loop with whatever a piece of work raises."""
 
     def put(self, work: Callable[[], None]) -> None:
-        """For the loop: the worker calls `work` later."""
+        """Queue `work` for the worker. Call it on the loop."""
 
     def tell(self, call: Callable[[], None]) -> None:
-        """For the work: the loop calls `call` later."""
+        """Queue `call` for the loop. Call it in the worker."""
 
     def timed(self, work: Callable[[], None]) -> float:
-        """For the work: calls a part of it, and returns the seconds that this took."""
+        """Run `work`, and return the seconds that it took. Call it in the worker."""
 
     def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
-        """The loop itself does `work`, and then calls `then` with the seconds, before any other callback.
+        """Run `work` on the loop itself. Then call `then` with its duration in seconds, before any other callback.
 
-        In virtual time this returns at once. So all that must follow the work belongs into `then`.
+        In virtual time this returns at once, so code that must follow the work belongs in `then`.
         """
 
     def stop(self) -> None:
@@ -77,7 +76,7 @@ class WorkerThread:
     def start(self, on_failure: Callable[[BaseException], None]) -> None:
         self._work, self._told = _Calls(), _Calls()
         asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
-        # A daemon: a process that ends without `stop` has nothing more to promise.
+        # A daemon thread: a process that exits without `stop` confirms no more writes, so it need not wait for them.
         self._writing_thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
         self._writing_thread.start()
 
@@ -118,16 +117,16 @@ class WorkerThread:
 
 @dataclass(eq=False)
 class LogWriter:
-    """Drives the write-ahead log's worker side in a thread of its own. All methods belong to the loop.
+    """Writes the write-ahead log's batches in a worker thread. Its public methods and callbacks run on the loop.
 
-    `on_synced` is called there as soon as a batch is on disk, and `on_written` before it, with the seconds that writing
-    and syncing took. An order waits for everything between `kick` and `on_synced`, so that is short: one call to the
-    thread and one back. After that call, the thread does not touch the disk until it gets more work.
+    When a batch is on disk, `on_written` gets the seconds that the write and the sync took, and then `on_synced` is
+    called. An order waits from `kick` to `on_synced`, so that path is short: one call to the thread and one back. After
+    that, the thread does not touch the disk until it gets more work.
 
-    The same thread measures the disk, since a file system that hangs must not hold up the loop. It does so when it is
-    asked to, and after a write that may have changed much. `on_measured` is called on the loop with what it found.
+    The same thread measures the free space, since a file system that hangs must not block the loop. It does so on
+    request, and after a write that may have changed much. `on_measured` gets the result.
 
-    `on_worked` is called on the loop with the seconds that the work of a `call` took.
+    `on_worked` gets the seconds that the work of a `call` took.
     """
 
     wal: WriteAheadLog
@@ -139,18 +138,19 @@ class LogWriter:
     on_worked: Callable[[float], None]
     worker: Worker
     is_busy: bool = False
-    """The thread has work, or the loop writes. It stays set after a failure, since no write may follow that."""
+    """Whether the thread has work, or the loop is writing. It stays set after a failure, since no write may follow."""
     _has_started: bool = False
     _calls: list[Callable[[], None]] = field(default_factory=list)
     _idle: asyncio.Future[None] | None = None
-    """Set by `close`, which waits for it."""
+    """A future that `close` waits on. It completes when nothing is left to write."""
 
     def kick(self) -> None:
         """Start the next batch, if there is something to write and no other is under way."""
         if self.is_busy:
             return
         if self._calls:
-            # First, since under load there is always a batch; it comes once a snapshot, and costs as much as one batch.
+            # Queued calls go first, or they would starve: under load there is always a batch. They are rare, such as
+            # once per snapshot, and cost about as much as one batch.
             self._give(partial(self._do, self._calls.pop(0)))
             return
         batch = self.wal.take_batch()
@@ -160,7 +160,7 @@ class LogWriter:
             self._idle.set_result(None)
 
     def write_here(self, batch: Batch, then: Callable[[Batch, float], None]) -> None:
-        """Blocks the loop until the batch is on disk. Then it calls only `then`, with the seconds that this took."""
+        """Write and sync a batch on the loop. Then call `then` with its duration, instead of the usual callbacks."""
         assert not self.is_busy
         self.is_busy = True
         self.worker.block(partial(self.wal.write_unmarked, batch), partial(self._written_here, batch, then))
@@ -181,12 +181,15 @@ class LogWriter:
             self.call(self.wal.mark)
 
     def call(self, work: Callable[[], None]) -> None:
-        """Call `work` in the thread, then: to remove a large file, or to sync a small one, can take a while."""
+        """Run `work` in the thread, after the current batch.
+
+        Removing a large file or syncing a small one can be slow.
+        """
         self._calls.append(work)
         self.kick()
 
     def measure(self) -> None:
-        """Measure now, or after the work that is under way."""
+        """Measure the free disk space in the thread, now or after its current work."""
         if self.is_busy:
             self.watch.is_due = True
         else:

@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""The loop of a node: when its member steps, and who writes its log.
+"""Schedules the steps of a node's member, and the writes of its log.
 
 Whenever something has arrived, was synced or is due, the member steps, its messages leave, and the log gets written.
 Steps are coalesced: many messages in one turn of the event loop make one step.
 
-An idle node sleeps until the member has something due. Only while it works does it look at itself every few
-milliseconds (pulse.py).
+An idle node sleeps until the member has something due. Only a busy node runs its housekeeping every few milliseconds
+(pulse.py).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _log = get_logger()
 
 
 class NodeLoop:
-    """It owns the timers, and the writers of the log and the snapshots. It calls `on_step` after each step."""
+    """Steps the member, and calls `on_step` after each step. It owns the timers and the log and snapshot writers."""
 
     def __init__(
         self,
@@ -74,16 +74,16 @@ class NodeLoop:
         self.snapshots = NodeSnapshots(
             member, writer, self.writer, is_in_history, self.timers.stalls, self._run, jobs, host.prepare
         )
-        # Before anybody can submit anything. From now on the log writer's thread measures.
+        # Measure the disk once before any command can arrive. Later measurements run in the log writer's thread.
         self._measured(watch.measure(folder.wal.size_bytes))
 
     def stop(self) -> None:
-        """No step follows. The log writer still works."""
+        """Stop the steps, the timers and the snapshots. The log writer keeps working."""
         self.timers.stop()
         self.pulse.stop()
         self.snapshots.stop()
 
-    # What wakes it.
+    # Events that trigger a step.
 
     def schedule_step(self) -> None:
         if not self.is_step_scheduled and not self.timers.is_stopped:
@@ -97,17 +97,17 @@ class NodeLoop:
     def on_received(self, message: Message) -> None:
         if type(message) is SnapshotChunk:
             self.pulse.work()
-        # Of the acknowledgements of an entry, only the one that makes a majority leads to anything.
+        # An acknowledgement needs a step only if it completes a majority.
         if type(message) is not AppendReply or self._member.raft.awaits_tick:
             self.schedule_step()
 
     def _scheduled_step(self) -> None:
-        # Another one may have come before, and left nothing to do.
+        # A direct call of `step` may already have done the work.
         if self.is_step_scheduled:
             self.step()
 
     def _synced(self) -> None:
-        """Sends what waited for the disk in this very turn: on every node, an order waits for it."""
+        """Send the messages that waited for the sync, and step at once. On any node, a delay here delays an order."""
         self.pulse.work()
         self.run_guarded(self._member.raft.synced)
         self.step()
@@ -120,7 +120,10 @@ class NodeLoop:
     # A step.
 
     def step(self) -> None:
-        """A follower writes a lone batch before the member steps, and a leader afterwards (member.py says why)."""
+        """Step the member, send its messages, and start the next log write. Any exception halts the node.
+
+        A follower writes a lone batch before the member steps, and a leader afterwards (member.py says why).
+        """
         self.is_step_scheduled = False
         if self.timers.is_stopped:
             return
@@ -134,7 +137,7 @@ class NodeLoop:
     def _step_member(self) -> None:
         if self._member.step():
             self.schedule_step()
-        # Before anybody writes: the loop would stand still, or would have to wait for the interpreter.
+        # Flush before the log write. An inline fsync blocks the loop, and the writer thread competes for the GIL.
         self._transport.flush()
         if not (self._member.raft.leads and self._write_lone_batch()):
             self._end_step()
@@ -145,7 +148,7 @@ class NodeLoop:
         self.timers.wake_by(self._member.due_at)
 
     def _write_lone_batch(self) -> bool:
-        """Returns whether the loop itself writes what waits. If so, the step goes on in `_written_by_loop`."""
+        """Write the waiting batch on the loop if `LoneWrites` allows it. If True, `_written_by_loop` ends the step."""
         batch = None if self.writer.is_busy else self._member.lone_writes.take_batch()
         if batch is not None:
             self.pulse.work()

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""What a node counts and times of itself, for Prometheus: plain integers on the way, everything else when it is asked.
+"""A node's Prometheus metrics. The hot path only updates plain counters; the rest is computed at each scrape.
 
-Names and units: https://prometheus.io/docs/practices/naming/. All belongs to the node's loop, so nothing is locked.
+Names and units: https://prometheus.io/docs/practices/naming/. Only the event loop uses them, so there are no locks.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SUBMISSIONS: Final = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048)
 
 
 class Histogram:
-    """How often a value fell at or below each of `bounds`, which rise; what is above all of them is counted too."""
+    """Counts values in buckets. `bounds` are their inclusive upper limits, ascending; a last bucket takes the rest."""
 
     __slots__ = ("bounds", "counts", "total")
 
@@ -34,7 +34,7 @@ class Histogram:
         self.total = 0.0
 
     def observe(self, value: float, times: int = 1) -> None:
-        """O(log bounds)."""
+        """Count `value` the given number of `times`. O(log bounds)."""
         self.counts[bisect_left(self.bounds, value)] += times
         self.total += value * times
 
@@ -45,7 +45,7 @@ class Histogram:
 
 
 class NodeFigures(NamedTuple):
-    """What is read off the node at the moment it is asked."""
+    """The values that are read from the node at each scrape."""
 
     status: NodeStatus
     in_flight: int
@@ -55,11 +55,11 @@ class NodeFigures(NamedTuple):
     submissions_executed: int
     leader_changes: int
     clocks_ahead_s: dict[str, float]
-    """By node."""
+    """Each node's lead over the agreed clock."""
     deposited: dict[str, float]
-    """By asset."""
+    """Each asset's deposits minus its withdrawals."""
     instruments: Mapping[str, int]
-    """How many have each status."""
+    """The number of instruments in each trading status."""
     unpaid_positions: int
 
 

@@ -1,4 +1,4 @@
-"""Keeps true what the log says of this node: its addresses and its signing key."""
+"""Keeps this node's record in the log up to date: its addresses and its signing key."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TELL_AGAIN_S: Final = 5.0
 
 
 class OwnRecord:
-    """Call its methods now and then. They submit a command where the log differs."""
+    """Submits an `AddNode` command when this node's record in the log is outdated. Call its methods periodically."""
 
     def __init__(self, member: Member, own: NodeConfig, clock: Callable[[], float], jobs: Jobs) -> None:
         self._jobs = jobs
@@ -34,11 +34,11 @@ class OwnRecord:
         """When this node next makes sure that the log has its addresses (once after each start), and its key."""
 
     def tell_addresses(self) -> None:
-        """If this node has moved since it last ran, the log gets the addresses at which it listens."""
+        """Submit the configured addresses if the log has others. Once they match, it stops checking while ready."""
         member, own = self._member, self._own
         record = member.state.exchange.nodes.get(own.id)
         if not member.is_ready:
-            # While it is kept out, a second process with its id may change the addresses.
+            # Check again later: while this node is cut off, a second process with its id may change the addresses.
             self._tells_addresses_at = min(self._tells_addresses_at, self._clock() + TELL_AGAIN_S)
         if self._clock() < self._tells_addresses_at or record is None or record.removed_at is not None:
             return
@@ -59,7 +59,7 @@ class OwnRecord:
         self._submit(Job.ADDRESSES, AddNode(own.id, own.peer_address, own.api_address), cause)
 
     def _submit(self, job: Job, command: AddNode, cause: str) -> None:
-        """Each attempt counts as failed until the log has the change."""
+        """Submit the command, and mark `job` as failed until a later check finds the change in the log."""
         try:
             self._member.submit([command])
         except (BusyError, StorageFullError) as error:
@@ -67,14 +67,14 @@ class OwnRecord:
         self._jobs.failed(job, cause)
 
     def tell_key(self, key: str) -> bool:
-        """Enters the public half of this node's signing key, if the log has another one or none. True if it did."""
+        """Submit this node's public signing key if the log has another or none. Returns whether it tried to."""
         member, own = self._member, self._own
         exchange = member.state.exchange
         record = exchange.nodes.get(own.id)
         if record is None or record.removed_at is not None or record.signing_key == key:
             self._jobs.succeeded(Job.SIGNING_KEY)
             return False
-        # The command repeats the addresses in the log. It must not undo a move that is on its way.
+        # The command repeats the addresses in the log, so it must not undo a pending change of address.
         has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
         is_due = self._clock() >= self._tells_key_at and not (has_moved and self._tells_addresses_at < float("inf"))
         if is_due and exchange.feature_level >= SIGNING_LEVEL and member.is_ready and not member.raft.is_behind:

@@ -25,11 +25,11 @@ from raftbook.errors import BusyError, NoQuorumError
 
 MOST_OF_A_CLIENT: Final = 64
 MOST_AT_ONCE: Final = 4_096
-"""How many requests a node works on, for one client and for all. The client of a further one gets `busy`."""
+"""The limits on concurrent signing requests, per client (above) and in total. Further requests get `busy`."""
 
 
 class PeerSignatures:
-    """All methods belong to the node's loop. The door sets `answer`, which must not raise."""
+    """Sends and answers signing requests, on the node's event loop. The door sets `answer`, which must not raise."""
 
     def __init__(self, send: Callable[[str, Message], bool]) -> None:
         self.answer: Callable[[SigningQuestion], Awaitable[SigningAnswer]] | None = None
@@ -56,7 +56,10 @@ class PeerSignatures:
             task.cancel()
 
     async def ask(self, peer: str, question: SigningQuestion, *, timeout_s: float) -> SigningAnswer:
-        """Raises NoQuorumError if the peer does not answer, and BusyError if it takes no more requests."""
+        """Send a signing request to `peer`, and return its answer.
+
+        Raises NoQuorumError if the peer does not answer, and BusyError if it takes no more requests.
+        """
         if self._versions.get(peer, SIGNING_VERSION) < SIGNING_VERSION:
             raise NoQuorumError(f"{peer} runs an older release, which signs only at its own address; ask it there")
         request = SigningRequest(next(self._ids), question)

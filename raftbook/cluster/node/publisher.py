@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Who waits for what: submitters for their reports, readers for an index. Also the recent executions, to be asked for.
+"""Wakes the clients that wait for a report or a log index, and keeps recent executions for later queries.
 
-Everything happens on the node's loop, and everything is bounded: of executions the newest `reports_kept` are held, and
-what is left of the run in which the oldest of them came; there are no more waiters than requests in progress.
+Everything runs on the node's event loop, and memory is bounded. The newest `reports_kept` executions are kept, rounded
+up to a whole run (one origin's consecutive commands in an entry). There are no more waiters than open requests.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from raftbook.vocabulary.types import NO_ORIGIN
 
 @final
 class _Listener:
-    """`call` has yet to hear of the submissions from `first` to before `end`."""
+    """A callback that still awaits the reports of the sequences in `range(first, end)`."""
 
     __slots__ = ("call", "end", "first")
 
@@ -34,10 +34,10 @@ class _Listener:
 
 
 _Waiter = tuple[int, int, int, "asyncio.Future[list[Report] | None]"]
-"""(number, ticket, first sequence, future); tickets keep futures from being compared."""
+"""(awaited sequence or log index, ticket, first sequence, future). The ticket keeps the heap from comparing futures."""
 
 _INDEX: Final = ""
-"""Stands for the log index where else there is an origin."""
+"""The key in `_waiters` for those who wait for a log index. All other keys are origins."""
 
 
 def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
@@ -53,21 +53,21 @@ class Publisher:
         self._runs: dict[str, deque[tuple[EntryResult, ExecutedRun]]] = {}
         """By origin: executions with consecutive sequences, the newest last."""
         self._origins: deque[str] = deque()
-        """Whose run is the oldest, and so on."""
+        """The origin of each kept run, oldest first. Runs are evicted in this order."""
         self._held_count = 0
         self._waiters: dict[str, list[_Waiter]] = {}
-        """By origin: who waits until so many of its submissions are executed."""
+        """For each origin, a heap of waiters, ordered by the sequence that they wait for."""
         self._listeners: dict[str, OrderedDict[int, _Listener]] = {}
-        """By origin and first sequence, the lowest first."""
+        """The listeners by origin and first sequence, lowest first."""
         self._tickets = 0
         self.most_events: int = MOST_EVENTS
         self._long: dict[ExecutedRun, dict[int, LongReport]] = {}
         """The long reports that somebody has asked for, by run and sequence."""
 
-    # What the log tells.
+    # Callbacks from the replica (see ReplicaObserver).
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
-        """See ReplicaObserver. What the entry did by itself (NO_ORIGIN) answers nobody."""
+        """Keep an entry's executions, and deliver their reports. Those without a submitter (NO_ORIGIN) are skipped."""
         for run in result.runs:
             origin = run.origin
             if origin != NO_ORIGIN:
@@ -97,7 +97,7 @@ class Publisher:
             due.call(self._reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
 
     def _due(self, origin: str, end: int) -> list[_Listener]:
-        """Takes what listeners wait for before the sequence `end`."""
+        """Remove and return the parts of the listeners' ranges that lie before the sequence `end`."""
         listeners = self._listeners[origin]
         due: list[_Listener] = []
         while listeners and (listener := next(iter(listeners.values()))).first < end:
@@ -129,15 +129,15 @@ class Publisher:
         while waiters and waiters[0][0] <= reached:
             number, _ticket, first, future = heapq.heappop(waiters)
             if not future.done():
-                # Now: before the waiter has its turn, much may be executed, and these be forgotten.
+                # Build the reports now: later entries may evict them before the waiter runs.
                 future.set_result(self.reports(key, first, number - first + 1))
         if waiters is not None and not waiters:
             del self._waiters[key]
 
     async def _wait(self, key: str, number: int, first: int, timeout_s: float) -> list[Report] | None:
-        """The reports from `first` on when `number` is reached; None if it is not in time.
+        """Wait until `key` (an origin or `_INDEX`) reaches `number`, and return the reports from `first` to `number`.
 
-        Who no longer waits leaves nothing behind: O(waiters).
+        Returns None after `timeout_s`. A waiter that times out or is cancelled is removed, in O(waiters).
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[list[Report] | None] = loop.create_future()
@@ -157,20 +157,20 @@ class Publisher:
                     del self._waiters[key]
         return reports
 
-    # What others ask for.
+    # Queries and waits.
 
     def held_results(self) -> list[EntryResult]:
-        """Those with an execution that is held, in any order, and once for each of their runs."""
+        """The entry results that still have a kept run, in any order. Each appears once per kept run."""
         return [result for runs in self._runs.values() for result, _ in runs]
 
     def _reports_of(self, result: EntryResult, run: ExecutedRun, first: i64, end: i64) -> list[Report]:
-        """Of the run's executions from `first` to before `end`."""
+        """The reports of the run's executions at the positions in `range(first, end)`."""
         if result.event_count > self.most_events:
             return [self._bounded(run, result.execution(run, at)) for at in range(first, end)]
         return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
 
     def _bounded(self, run: ExecutedRun, execution: Execution) -> Report:
-        """Every report leaves the node through here, so no door sees more than about `most_events`."""
+        """Return an execution's report, cut to about `most_events` events. No door ever gets a longer report."""
         if execution.event_count <= self.most_events:
             return Report(run.origin, execution.sequence, execution)
         of_run = self._long.setdefault(run, {})
@@ -179,15 +179,16 @@ class Publisher:
         return of_run[execution.sequence].report(execution)
 
     def reports(self, origin: str, first_sequence: int, count: int) -> list[Report]:
-        """What is known now of `count` submissions, whether it is anything or not.
+        """Return the reports of `count` consecutive submissions. One that is pending or evicted has no execution.
 
-        O(count, later runs of the origin): whoever asks mostly asks for the latest.
+        O(count + later runs of the origin). It searches from the newest run, since most callers want the latest.
         """
         reports: list[Report | None] = [None] * count
         for result, run in reversed(self._runs.get(origin, ())):
-            sequence: int = run.first_sequence  # Compiled, a sum with an i64 is one too, and may overflow.
+            # Use `int`: in compiled code, a sum with an i64 is an i64 too, and may overflow.
+            sequence: int = run.first_sequence
             size: int = run.count
-            place = sequence - first_sequence  # Of the run's first, among those that are asked for.
+            place = sequence - first_sequence  # The position of the run's first execution in `reports`.
             if place + size <= 0:
                 break
             if place < count:
@@ -198,10 +199,10 @@ class Publisher:
     def listen(
         self, origin: str, first_sequence: int, count: int, listener: Callable[[Sequence[Report]], None]
     ) -> None:
-        """`listener` gets the reports of `count` submissions that are not executed yet, those of an entry together.
+        """Call `listener` with the reports of `count` pending submissions, in groups as entries execute them.
 
-        They must come after all others of the origin that have a listener. A report has no execution if a snapshot
-        covers it. The listener must not raise. Most orders come this way: without a task, a future or a timer.
+        An origin's listeners must be added in the order of their sequences. A report has no execution if a snapshot
+        covered it. The listener must not raise. Most orders take this path, which needs no task, future or timer.
         """
         if origin not in self._listeners:
             self._listeners[origin] = OrderedDict()

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""What a node does every few milliseconds while it works, and not at all while it is idle.
+"""Runs housekeeping every few milliseconds while a node is busy, and measures stalls of its event loop.
 
-While a node's loop stands still, nothing is answered and no heartbeat goes out: `StallMeter` knows for how long.
+During a stall, the node answers nothing and sends no heartbeat.
 """
 
 from __future__ import annotations
@@ -13,17 +13,18 @@ from typing import Final
 from raftbook.basics.garbage_collector import LOOK_INTERVAL_S
 
 BEATS_AFTER_WORK: Final = 2
-"""Enough for the garbage collector to scan the young objects once more, and those that survived a scan."""
+"""The beats that follow the last work. Two let the garbage collector scan the young objects, and then the survivors."""
 _LONG_S: Final = 0.5
-"""Even an idle node has a timer more often than this."""
+"""The threshold of a long stall. Even on an idle node, timers fire more often than this."""
 _CATCHING_UP_S: Final = 2.0
-"""So long after a stall, a node may still read requests that came during it."""
+"""For this long after a stall, a node may still be reading requests that arrived during it."""
 
 
 class Pulse:
-    """Beats every `LOOK_INTERVAL_S` from `work` on, and stops when there was no `work` for `BEATS_AFTER_WORK` beats.
+    """A timer that beats every `LOOK_INTERVAL_S` while the node is busy.
 
-    Each beat runs the garbage collector and calls `on_beat`. `later` calls an action after so many seconds.
+    `work` starts it, and it stops `BEATS_AFTER_WORK` beats after the last such call. Each beat runs the garbage
+    collector and calls `on_beat`. `later(seconds, action)` schedules a call.
     """
 
     def __init__(
@@ -39,7 +40,10 @@ class Pulse:
         self._timer: asyncio.TimerHandle | None = None
 
     def work(self) -> None:
-        """Something begins that may take long or leave garbage. O(1): it is called several times an order."""
+        """Start or extend the beats.
+
+        Call it before work that may be slow or leave garbage. O(1): each order calls it often.
+        """
         self._beats_left = BEATS_AFTER_WORK
         if self._timer is None:
             self._timer = self._later(LOOK_INTERVAL_S, self._beat)
@@ -58,10 +62,10 @@ class Pulse:
 
 
 class StallMeter:
-    """Measures how late the loop's timers are: a timer is late by as long as the loop stood still.
+    """Measures stalls of the event loop by how late its timers fire.
 
-    So before something that may take long, make sure that a timer is due soon (see Pulse). `longest_s` is the
-    longest stall so far. Pure: the caller says what time it is, in seconds that never fall.
+    So before slow work, make sure that a timer is due soon (see Pulse). `longest_s` is the longest stall so far. Pure:
+    the caller passes the time, in monotonic seconds.
     """
 
     def __init__(self) -> None:
@@ -69,10 +73,10 @@ class StallMeter:
         self._came_at = float("-inf")
         self._recent_s = 0.0
         self._long_s, self._long_ended_at = 0.0, float("-inf")
-        """The last long stalls that followed each other: how long they were together, and when they ended."""
+        """The total duration and the end of the latest series of long stalls."""
 
     def timer_came(self, due_at: float, now: float) -> float:
-        """Returns by how much too late. A stall that made several timers late is the first one's."""
+        """Record that a timer fired, and return its delay. A stall that delays several timers counts only once."""
         late_s = max(0.0, now - max(due_at, self._came_at))
         self._came_at = now
         self.longest_s = max(self.longest_s, late_s)
@@ -82,7 +86,7 @@ class StallMeter:
         return late_s
 
     def stood_still_s(self, now: float) -> float:
-        """How long a request that is read now may have waited for the loop. 0 unless that was _LONG_S or more."""
+        """The time that a request read now may have waited for a stalled loop. Stalls below `_LONG_S` count as 0."""
         since_timer_s = now - self._came_at  # After a stall, requests may be read before the next timer comes.
         if _LONG_S <= since_timer_s < float("inf"):
             return self._long_before(self._came_at) + since_timer_s
@@ -92,7 +96,7 @@ class StallMeter:
         return self._long_s if time - self._long_ended_at < _CATCHING_UP_S else 0.0
 
     def take_recent_s(self) -> float:
-        """The longest stall since this was asked last."""
+        """Return the longest stall since the last call, and reset it."""
         recent_s, self._recent_s = self._recent_s, 0.0
         return recent_s
 

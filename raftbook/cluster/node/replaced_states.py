@@ -9,11 +9,14 @@ from raftbook.engine.disposal import Disposal
 from raftbook.engine.exchange import Exchange
 
 PARTS_A_STEP: Final = 5_000
-"""They take a few milliseconds."""
+"""The number of parts of a state that one call frees. They take a few milliseconds."""
 
 
 class ReplacedStates:
-    """A read that takes turns may still use a replaced exchange. So each waits until nothing else refers to it."""
+    """Frees replaced exchanges in small steps.
+
+    A read that runs in slices may still use one, so each is freed only when nothing else refers to it.
+    """
 
     def __init__(self) -> None:
         self._waiting: list[Exchange] = []
@@ -23,7 +26,7 @@ class ReplacedStates:
         self._waiting.append(exchange)
 
     def free_some(self) -> bool:
-        """Returns whether another call would free more."""
+        """Do one step of freeing an unused exchange. Returns whether that exchange needs more steps."""
         if self._disposal is None:
             self._disposal = self._next_disposal()
         elif not self._disposal.free(PARTS_A_STEP):

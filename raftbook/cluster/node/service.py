@@ -72,21 +72,21 @@ from raftbook.vocabulary.types import TradingStatus
 _log = get_logger()
 
 REPORTS_A_MEASUREMENT: Final = 4
-"""The disk is measured with every fourth report, besides whenever much was written."""
+"""The disk is measured at every fourth tick, and also after large writes."""
 REPORTS_UNTIL_ADDED: Final = 20
-"""If a node has heard nothing of its cluster by its report of this number, after 5 s, it says what may help."""
+"""The ticks of a node's startup phase: 5 s. If it has no leader by then, it logs advice."""
 TRANSFER_S: Final = 2.0
-"""A node that stops waits so long for another leader, while it still serves clients."""
+"""The time that a stopping node waits for its leadership transfer. It still serves clients meanwhile."""
 SETTLE_S: Final = 3.0
 """A node that stops gives up its pending commands if none is executed for so long."""
 STATE_DIGEST_TIMEOUT_S: Final = 60.0
 FIND_LEADER_S: Final = 2.0
-"""For a node that has just started, until it takes orders that wait until there is one."""
+"""The time that a starting node looks for a leader. After it, the node takes orders even without one."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class NodeService:
-    """See the module's docstring. All methods belong to the node's loop."""
+    """Builds a node's parts, and passes messages and executed entries to them. Use it only on the event loop."""
 
     def __init__(
         self,
@@ -222,7 +222,7 @@ class NodeService:
         await self.transport.stop()
 
     async def _transfer_leadership(self) -> None:
-        """Returns when another node leads, or none could, or after TRANSFER_S."""
+        """Transfer leadership if this node leads. Returns when that is done or impossible, or after `TRANSFER_S`."""
         deadline = self.clock() + TRANSFER_S
         while self.clock() < deadline:
             is_transferring = self._member.transfer_leadership() or self._member.raft.is_transferring
@@ -260,7 +260,7 @@ class NodeService:
         return True
 
     async def stop(self) -> None:
-        """End the timers and write what waits. The transport goes on."""
+        """Stop the timers and child processes, and write all pending data. The transport keeps running."""
         self.loop.stop()
         if self._reporting is not None:
             self._reporting.cancel()
@@ -272,17 +272,17 @@ class NodeService:
         self._folder.wal.record_commit()
         await self.loop.writer.close()
 
-    # What the desk asks for.
+    # The interface for the desk.
 
     @property
     def state(self) -> StateMachine:
-        # Whoever asks may be about to read a large book, and the loop stands still as long.
+        # The caller may read a large book, which stalls the loop. Start the pulse, so that the stall is measured.
         self.loop.pulse.work()
         return self._member.state
 
     @property
     def cluster_id(self) -> str | None:
-        """None until this node has learned it. A cluster has none below the feature level that brings it."""
+        """The cluster's id, or None until this node has learned it. A cluster below `ID_LEVEL` has none."""
         return self._member.identity.cluster_id
 
     @property
@@ -306,12 +306,12 @@ class NodeService:
 
     @property
     def log_time_now(self) -> int:
-        """What the `not_after` of a command entered now is to be counted from, in ns; see `Member.log_time_now`."""
+        """The log time from which a new command's `not_after` is counted, in ns. See `Member.log_time_now`."""
         return self._member.log_time_now
 
     @property
     def feed(self) -> Feed:
-        """The market data of what is applied now, and the latest updates of it."""
+        """The market data of the applied state, with its recent updates."""
         return self._feed_keeper.feed
 
     def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
@@ -320,9 +320,9 @@ class NodeService:
 
     @property
     def stale_since(self) -> int | None:
-        """From when on, in ns, the state may be out of date, as the majority does not confirm it; else None."""
+        """The time (ns) since which no majority has confirmed this node's state, or None if the state is fresh."""
         if self._freshness.stale_since is not None:
-            self._review_freshness()  # Who has waited until the node is ready is served at once.
+            self._review_freshness()  # Check now, so that a client that waited for readiness is served at once.
         return self._freshness.stale_since
 
     @property
@@ -336,7 +336,7 @@ class NodeService:
 
     @property
     def ready(self) -> bool:
-        """There is a leader, this node keeps up with it, and it is not leaving.
+        """Whether there is a leader, this node keeps up with it, and the node is not shutting down.
 
         A node may lack a few entries for a moment. It is not ready if it stays behind, even by one entry.
         """
@@ -349,13 +349,15 @@ class NodeService:
 
     @property
     def has_joined(self) -> bool:
-        """Whether this node takes what clients enter, or says at once that it does not; else `wait_joined`."""
+        """Whether commands can skip `wait_joined`: startup is over, or a full disk refuses them at once anyway."""
         return self._has_joined or self._member.storage_full
 
     async def wait_joined(self, *, timeout_s: float) -> None:
-        """Returns when this node should take what clients enter: it has caught up once since its start, or has looked
-        for a leader in vain, for as long as a client would wait. What it took before would be answered late, though
-        others could do so at once. Raises NotReadyError if it is behind its leader.
+        """Wait until a node that has just started should take commands, but at most `timeout_s`.
+
+        That is when it has caught up once, or has looked for a leader in vain for as long as a client would wait. It
+        would answer earlier commands late, while other nodes could answer them at once. Raises NotReadyError if the
+        node is behind its leader.
         """
         deadline = self.clock() + timeout_s
         while not self.has_joined:
@@ -371,7 +373,7 @@ class NodeService:
             await asyncio.sleep(POLL_S)
 
     async def state_digest(self) -> tuple[int, str]:
-        """(index, digest) of the whole state as it is now; computed beside the loop, which goes on. O(state).
+        """Return the (index, digest) of the whole current state. A forked child computes it, in O(state).
 
         Raises NotReadyError if it took too long.
         """
@@ -401,7 +403,7 @@ class NodeService:
         )
 
     def collect_metrics(self) -> Iterator[Metric]:
-        """For Prometheus."""
+        """Return the node's current Prometheus metrics."""
         exchange = self.state.exchange
         statuses = Counter([book.status for book in exchange.live_books.values()])
         statuses[TradingStatus.ENDED] += exchange.catalog.ended_count
@@ -423,7 +425,7 @@ class NodeService:
         )
         return self._measurements.collect(figures)
 
-    # What the log does to the state (ReplicaObserver).
+    # Callbacks from the replica (see ReplicaObserver).
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         self.submissions.executed(result, watermarks)
@@ -448,14 +450,14 @@ class NodeService:
         self.history.restored()
         self._handover_keeper.restored(self._member.state)
 
-    # What the transport asks and tells. An exception here halts the node: its state can no longer be trusted.
+    # Callbacks from the transport. An exception here halts the node: its state can no longer be trusted.
 
     def is_fresh(self) -> bool:
-        """For the handshake with a peer."""
+        """Whether this node has neither log entries nor a cluster id. The handshake sends this to the peer."""
         return self._member.identity.is_fresh
 
     def notice(self) -> ClusterNotice:
-        """For the handshake with a peer."""
+        """The notice that tells a peer, in the handshake, which cluster this node belongs to."""
         return self._member.identity.notice
 
     def on_connected(self, peer: str, hello: Hello) -> None:
@@ -471,7 +473,7 @@ class NodeService:
         self.loop.schedule_step()
 
     def on_message(self, peer: str, message: Message) -> None:
-        """Raises ProtocolError where the connection is to be closed."""
+        """Pass a peer's message to the part that handles it. Raises ProtocolError if the connection must be closed."""
         take = self._beside_the_log.get(type(message))
         if take is not None:
             take(peer, message)
@@ -494,10 +496,10 @@ class NodeService:
     def _on_step(self) -> None:
         self._leadership_log.observe(self._member.raft)
         if self._reports < REPORTS_UNTIL_ADDED:
-            self._tell_key()  # A new node does not wait for its next report: it should sign as soon as it is ready.
+            self._tell_key()  # Do not wait for the next tick: a new node should sign as soon as it is ready.
 
     def _report(self) -> None:
-        """Tell the peers how this node stands, and see to what nothing else calls for."""
+        """Run the periodic jobs every `REPORT_S`: status to peers, disk check, peer addresses, history, snapshots."""
         self._reporting = self.loop.timers.later(REPORT_S, self._report)
         self._reports += 1
         if self._reports % REPORTS_A_MEASUREMENT == 0:
@@ -511,7 +513,7 @@ class NodeService:
         self._own_record.tell_addresses()
         self._tell_key()
         if self.loop.snapshots.writer.is_busy or self._member.snapshot_due() is not None:
-            # The loop stands still for the fork, and often while memory is shared.
+            # Measure the stalls: the fork blocks the loop, and so does copy-on-write while the child runs.
             self.loop.pulse.work()
         try:
             for node_id in self.transport.foreign:
@@ -523,7 +525,7 @@ class NodeService:
             self.loop.fail(error)
         self._clock_log.review_clocks(self._member.clocks_ahead_s)
         self._clock_log.review_log_time(self._member.state.exchange.time, self._member.log_time_ahead_s)
-        # A wall clock may have been put forward, and something expires sooner than it seemed.
+        # Step again: a wall clock may have jumped forward, so that an expiry is due earlier than planned.
         self.loop.schedule_step()
 
     def _tell_key(self) -> None:

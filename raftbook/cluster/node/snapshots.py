@@ -1,9 +1,10 @@
-"""A node's snapshots: when one is begun, written, given up, and taken over from the leader.
+"""Writes a node's snapshots, and installs those that the leader sends.
 
 A forked child writes them. It has the state as it was at the fork, while the node goes on.
 
-A node that stops may leave one more, so that its next start is quick. Like any other, it counts only if a majority had
-the same state and the history has all before it. But it removes no entries, so followers that lag still get them.
+A node that stops may write a last snapshot, so that its next start is quick. Like any other, it is adopted only if a
+majority had the same state, and the history has stored all earlier events. But it removes no entries, so followers that
+lag still get them.
 """
 
 from __future__ import annotations
@@ -34,10 +35,10 @@ from raftbook.state_machine import StateMachine
 _log = get_logger()
 
 RETRY_S: Final = 10.0
-"""After a snapshot that failed."""
+"""The pause before a failed snapshot is tried again."""
 
 TIME_LIMIT_S: Final = 600.0
-"""About a hundred times what a million resting orders take."""
+"""The time limit for writing a snapshot: about a hundred times what a million resting orders take."""
 
 _LEAVE_INTERVAL_S: Final = 0.05
 _STOP_S: Final = 1.0
@@ -57,7 +58,7 @@ class _Child:
 class SnapshotWriter:
     """Writes snapshots in a forked child. `poll` from the loop tells when one is done; nothing here waits for a child.
 
-    One that takes longer than `time_limit_s` is ended, since no other can begin before. `clock` gives seconds.
+    A child that takes longer than `time_limit_s` is killed, since it blocks the next snapshot. `clock` gives seconds.
     """
 
     store: SnapshotStore
@@ -67,7 +68,7 @@ class SnapshotWriter:
     fork_cpu_s: float = 0.0
     """Processor time that the last fork took on the loop. It grows with the memory that is shared."""
     took_s: float = 0.0
-    """How long the last child took that wrote one; as exactly as `poll` is called often."""
+    """The time taken to write the last snapshot, accurate to the interval between calls of `poll`."""
     _child: _Child | None = None
     _written: tuple[int, int] | None = None
     """(index, term) of a snapshot that is on disk, and not the store's newest yet."""
@@ -99,7 +100,7 @@ class SnapshotWriter:
 
         Raises:
             StorageError: the child failed, or took too long.
-            StateDivergedError: it found the state to contradict itself.
+            StateDivergedError: the child found the state inconsistent.
         """
         if self._child is not None:
             self._look_after(self._child)
@@ -116,7 +117,7 @@ class SnapshotWriter:
             return
         self._child = None
         if code == CHILD_DONE:
-            # Also of one that was told to end too late: what it wrote is whole.
+            # This includes a child that finished before it could be killed: its file is complete.
             self.took_s = took_s
             self._written = (child.index, child.term)
             return
@@ -136,9 +137,9 @@ class SnapshotWriter:
         raise StorageError(f"the process that wrote the snapshot of entry {child.index} {child.process.describe(code)}")
 
     def abandon(self) -> bool:
-        """End a child that is still writing, for the space that its file takes; True where there was one to end.
+        """Kill a child that is still writing, to free the space of its file. Returns whether there was one.
 
-        The file goes when the child is gone, at a later `poll`: one that hangs in the disk may take long to end.
+        A later `poll` removes the file once the child has exited. A child that hangs in disk I/O may take long to exit.
         """
         if self._child is None or self._child.is_abandoned:
             return False
@@ -170,9 +171,9 @@ def try_to_prepare(installation: Installation) -> Exception | None:
 
 
 def prepare(installation: Installation, on_done: OnPrepared) -> None:
-    """Prepare a snapshot from a peer in a thread of its own: it takes seconds, and the log goes on.
+    """Prepare a peer's snapshot for installation in a new thread. It takes seconds, and must not hold up the log.
 
-    `on_done` is called on the loop, with what went wrong.
+    `on_done` is called on the loop, with the exception or None.
     """
     loop = asyncio.get_running_loop()
 
@@ -182,19 +183,19 @@ def prepare(installation: Installation, on_done: OnPrepared) -> None:
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(on_done, installation, failure)
 
-    # A daemon, since a node that leaves does not wait for it.
+    # A daemon thread, since a node that stops does not wait for it.
     threading.Thread(target=work, name="snapshot-installer", daemon=True).start()
 
 
 @dataclass(eq=False)
 class NodeSnapshots:
-    """All methods belong to the node's loop."""
+    """Starts, adopts and installs a node's snapshots. Use it only on the node's event loop."""
 
     member: Member
     writer: SnapshotWriter
     log_writer: LogWriter
     is_in_history: Callable[[int], bool]
-    """A snapshot at an index is not used before this allows it."""
+    """Whether the history has stored all events up to an index. A snapshot is not adopted before that."""
     stalls: StallMeter
     run: Callable[[Callable[[], None]], None]
     """Calls an action on the loop, and halts the node if that raises."""
@@ -206,10 +207,10 @@ class NodeSnapshots:
     _stopped: bool = False
     _not_before: float = float("-inf")
     _written: SnapshotInfo | None = None
-    """It is in place, and not told yet."""
+    """An adopted snapshot that `tell` has not logged yet."""
 
     def review(self) -> None:
-        """Begin one when the log has grown long since the last one; compact the log when it is written.
+        """Adopt a finished snapshot and compact the log. Start the next snapshot if one is due.
 
         Raises StateDivergedError if the state contradicts itself.
         """
@@ -264,7 +265,7 @@ class NodeSnapshots:
         return None
 
     def tell(self) -> None:
-        """One that has been written, a turn of the timer later, so that the longest stall is that of the whole."""
+        """Log a newly adopted snapshot. The next beat calls this, so that the longest stall includes the adoption."""
         info, self._written = self._written, None
         if info is not None:
             _log.info(
@@ -281,7 +282,7 @@ class NodeSnapshots:
             _log.warning("stopped writing a snapshot, because the log needs the disk space")
 
     def install_if_due(self) -> None:
-        """Begin to prepare one that has come from the leader."""
+        """Start preparing a snapshot received from the leader, if there is a new one. It is installed afterwards."""
         installation = self.member.raft.installation
         if installation is not None and installation is not self._installing:
             self._installing = installation
@@ -292,7 +293,7 @@ class NodeSnapshots:
             self.run(lambda: self._install(installation, failure))
 
     def _install(self, installation: Installation, failure: Exception | None) -> None:
-        """Raises whatever `failure` halts the node: all but what another transfer can put right."""
+        """Install a prepared snapshot. A `failure` that another transfer cannot fix is raised, which halts the node."""
         index, self._installing = installation.info.index, None
         if failure is None:
             own, received = self.member.state, installation.state
@@ -301,7 +302,7 @@ class NodeSnapshots:
             self.replaced.add((own if self.member.state is received else received).exchange)
             self._remove_superseded()
             self.jobs.succeeded(Job.INSTALLATION)
-            self.jobs.succeeded(Job.SNAPSHOT)  # None is due any more.
+            self.jobs.succeeded(Job.SNAPSHOT)  # The installed snapshot makes a failed local one unnecessary.
             _log.info("snapshot installed", index=index, size_bytes=installation.info.size_bytes)
         elif installation.may_be_repeated(failure):
             self.jobs.failed(Job.INSTALLATION, cause_of(failure))

@@ -1,4 +1,4 @@
-"""What a node tells of itself and of the others, as plain values."""
+"""The status of a node and of its peers, as plain values."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from raftbook.vocabulary.records import NodeRecord
 
 
 class NodeStatus(NamedTuple):
-    """How this node stands. `digest` is the digest chain at `applied_index`.
+    """The status of this node. `digest` is the chain digest at `applied_index`.
 
-    With `storage_full` it takes nothing new; `storage_free_bytes` is what its disk has left. `longest_stall_ms`: for so
-    long its loop did nothing at all, once since it started.
+    With `storage_full`, the node takes no new commands. `storage_free_bytes` is the free space on its disk.
+    `longest_stall_ms` is the longest pause of its event loop since it started.
 
-    `clock_ahead_s` is how far its wall clock is ahead of what most nodes' clocks show; below 0 it is behind.
-    `log_time_ahead_s` says the same of log time, which a wrong clock once took along.
+    `clock_ahead_s` is how far its wall clock is ahead of the cluster's agreed clock; negative if it is behind.
+    `log_time_ahead_s` is how far a wrong clock has pushed log time ahead.
 
-    `history_fault` says why its history does not work. Orders are executed all the same.
+    `history_fault` says why its history does not work. Orders are still executed.
     """
 
     node_id: str
@@ -47,7 +47,7 @@ class NodeStatus(NamedTuple):
 
 
 class PeerStatus(NamedTuple):
-    """A node of the cluster as this one sees it; figures are None where it never heard of it."""
+    """A node of the cluster as this node sees it. Values that it has never reported are None."""
 
     id: str
     peer_address: str
@@ -75,7 +75,7 @@ def peer_status(
     clock_ahead_s: float | None,
     release: Release | None,
 ) -> PeerStatus:
-    """A node of the cluster, as it said last; `now` is on the clock of `heard`."""
+    """Build a node's status from its last report, `heard`. `now` is on the same clock as `heard.at`."""
     status = PeerStatus(
         *(node.node_id, node.peer_address, node.api_address, reachable),
         clock_ahead_s=None if clock_ahead_s is None else round(clock_ahead_s, 3),

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What clients enter at a node: it goes into the intake, and they wait here for its reports."""
+"""Puts clients' commands into the intake, and lets the clients wait for their reports."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 
 ENCODED_AT_ONCE: Final = 500
-"""Of the commands of a large request: others have their turn after each 2 ms."""
+"""A large request is encoded in slices of this many commands, so that other tasks can run every 2 ms."""
 STALL_S: Final = 1.0
 """If none of a node's commands is executed for so long, a large batch stops waiting for them."""
 MAX_SETTLE_S: Final = 10.0
@@ -32,7 +32,7 @@ MAX_SETTLE_S: Final = 10.0
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Submissions:
-    """It owns the latest reports, and those who wait for one. It calls `on_taken` when the intake has more."""
+    """Takes commands, and delivers and keeps their reports. It calls `on_taken` after adding to the intake."""
 
     def __init__(
         self,
@@ -48,7 +48,8 @@ class Submissions:
         self._measurements = measurements
         self._clock = clock
         self._on_taken = on_taken
-        # While the last command of a full request waits, each node's origin may have as many executed as that request.
+        # Keep enough reports for the largest request. While its last command waits, every node's origin may have that
+        # many commands executed.
         most_at_once = config.limits.max_commands_per_request * len(config.nodes)
         self._publisher = Publisher(max(config.limits.reports_kept, most_at_once))
         self._batch_ends: dict[str, int] = {}
@@ -68,8 +69,8 @@ class Submissions:
     async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
         """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
 
-        With the name of a client as `batch_of`, they take turns with the node's other commands, whether those came
-        earlier or later. `wait_before_batch` and `wait_for_batch_of` keep the order.
+        `batch_of` marks a large batch, and names its client. The batch is then interleaved with the node's other
+        commands, earlier or later. Use `wait_before_batch` and `wait_for_batch_of` where the order matters.
         """
         began_at = self._clock()
         encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
@@ -91,9 +92,9 @@ class Submissions:
         return self._member.state.exchange.watermarks.get(origin, 0)
 
     async def wait_before_batch(self, *, timeout_s: float) -> bool:
-        """Waits for the commands that a large batch could overtake. Returns whether the batch may take turns.
+        """Wait for the commands that a large batch could overtake. Returns whether it may use the batch origin.
 
-        False means that the cluster stands still. The batch must then follow those commands under their origin.
+        False means that the cluster makes no progress. The batch must then follow those commands under their origin.
         Raises BusyError after `timeout_s`, or if the batch would overtake something under either origin.
         """
         clock = asyncio.get_running_loop().time
@@ -130,8 +131,9 @@ class Submissions:
         return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
 
     def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
-        """As `submit`, for those who wait for many: returns the sequence of the first, and `on_reports` is called
-        later, with the reports of those that are executed at a time; see `Publisher.listen`.
+        """As `submit`, but with a callback, for clients with many open commands. Returns the first sequence.
+
+        `on_reports` is called later with each group of reports that are executed together; see `Publisher.listen`.
         """
         began_at = self._clock()
         first_sequence = self.take(commands, self._member.encoded(commands))
@@ -146,12 +148,15 @@ class Submissions:
         return first_sequence
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
-        """Takes all commands or none, and returns the sequence of the first. The session reads results in the state."""
+        """Take a FIX session's commands, all or none, and return the first sequence.
+
+        Their results appear in the state.
+        """
         requests = [request for _, request in steps if request is not None]
         return self.take(requests, self._member.encoded_for_session(account, steps))
 
     def stop_waiting(self, first_sequence: int) -> None:
-        """Nobody waits any more for the reports of the `enter` that returned this sequence."""
+        """Cancel the callback of the `enter` call that returned this sequence. Its commands stay in the intake."""
         self._publisher.stop_listening(self._member.origin, first_sequence)
 
     def take(
@@ -172,7 +177,7 @@ class Submissions:
     # Waiting.
 
     async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
-        """As `Publisher.wait_for_reports`. NotHeldError also if nobody made such a submission."""
+        """Wait for reports, as `Publisher.wait_for_reports`. Also raises NotHeldError for a submission never made."""
         self._check_was_made(origin, first_sequence + count - 1)
         return await self._publisher.wait_for_reports(
             origin,
@@ -183,9 +188,9 @@ class Submissions:
         )
 
     def _check_was_made(self, origin: str, last_sequence: int) -> None:
-        """What nobody entered is never answered, so nobody should wait for it.
+        """Raises NotHeldError if this submission cannot exist, so that nobody waits for it in vain.
 
-        Of other origins this node knows only what has come here, so their later sequences may be on their way.
+        Only this node's own sequences are checked. Later sequences of other origins may still be on their way.
         """
         last = self._member.intake.last_sequences.get(origin, last_sequence)
         if last_sequence > last:
@@ -200,7 +205,7 @@ class Submissions:
         await self._publisher.wait_for_index(index, applied_index=self._member.raft.applied_index, timeout_s=timeout_s)
 
     async def barrier(self, *, timeout_s: float) -> None:
-        """Returns when all that was ordered before the call is applied here: a tick goes through the log.
+        """Wait until all that was ordered before this call is applied here, by sending a `Tick` through the log.
 
         The tick also follows all that this node has taken, so it waits for large batches.
 
@@ -225,7 +230,8 @@ class Submissions:
             )
 
     async def settle(self, *, timeout_s: float) -> None:
-        """Returns when all that the intake holds now is executed, or when none of it was for `timeout_s`.
+        """Wait until the intake's current commands are executed. Give up after `timeout_s` without progress, or after
+        `MAX_SETTLE_S` in all.
 
         That includes the commands of other nodes: one that has stopped may have left them only here.
         """
@@ -241,7 +247,7 @@ class Submissions:
                 return
             await asyncio.sleep(POLL_S)
 
-    # What the log has done.
+    # Callbacks from the replica, and the reports that are kept across a restart.
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         self._forget_batches()

@@ -12,15 +12,18 @@ from structlog import get_logger
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
 
 POLL_S: Final = 0.01
-"""Between two looks of those who wait for what no event tells."""
+"""The polling interval for conditions that raise no event."""
 SHORTEST_SLEEP_S: Final = 0.001
-"""The event loop's timers have milliseconds, so one may come a moment before something is due."""
+"""The minimum delay of a wake-up.
+
+The event loop's timers have millisecond resolution, so one may fire slightly early.
+"""
 _NEVER: Final = float("inf")
 _log: Final = get_logger()
 
 
 class Timers:
-    """`on_due` is called at the time that `wake_by` has named. It warns of a stall of `long_stall_s` or more."""
+    """Schedules callbacks, and warns of a stall of `long_stall_s` or more. `wake_by` schedules `on_due`."""
 
     def __init__(self, clock: Callable[[], float], on_due: Callable[[], None], long_stall_s: float) -> None:
         self.stalls = StallMeter()
