@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The state machine: raw entries of the ordered log in, their results out.
+"""The replicated state machine: executes the entries of the ordered log, and returns their results.
 
 It wraps the exchange with what makes replicas comparable: the codec, the digest chain, the blocks of the tape and the
 snapshot. The same code runs in a node, in the simulator and in the offline tools. Pure: no clock, randomness or I/O.
@@ -49,10 +49,13 @@ _FIELD_COUNTS: Final = {_VERSION: 5, _VERSION_WITH_VOTERS: 6, _VERSION_WITH_ID: 
 
 
 class StateMachine:
-    """`index` is the last index that was applied or passed over, `chain_digest` the digest chain at it (32 bytes).
+    """The exchange, with its position in the log and the digest chain up to that position.
 
-    `voters` is the newest list of voters up to there, and `cluster_id` the newest id; None if the log had none. They
-    change nothing here, but belong to snapshots, since the log may begin after them. `blocks` are those of the tape.
+    `index` is the last log index that was applied or skipped, and `chain_digest` is the digest there (32 bytes).
+    `blocks` groups the public tape into hashed blocks.
+
+    `voters` and `cluster_id` are the newest ones in the log, or None if it had none. They do not affect execution.
+    Snapshots carry them, because compaction may remove their entries.
     """
 
     __slots__ = (
@@ -91,8 +94,8 @@ class StateMachine:
     def apply(self, index: int, raw_entry: bytes) -> EntryResult:
         """Execute the entry at `index`, which is above every earlier one. O(size of the entry and its events).
 
-        Raises LevelUnknownError if it raises the feature level beyond what this release knows. All other bytes are
-        executed or passed over. An AssertionError is a bug.
+        Raises LevelUnknownError if the entry raises the feature level beyond what this release knows. Any other entry
+        is executed or skipped, even a malformed one. An AssertionError is a bug.
         """
         assert index > self.index, f"entry {index} after index {self.index}"
         return self._extend_chain(self.exchange.execute(index, raw_entry))
@@ -103,7 +106,7 @@ class StateMachine:
         return self._extend_chain(self.exchange.execute_entry(index, entry))
 
     def advance(self, index: int, voters: tuple[str, ...] | None = None, cluster_id: str | None = None) -> None:
-        """Skip the indexes up to `index`, which have no commands. The last may hold voters or an id. O(1)."""
+        """Skip the entries up to `index`, which have no commands. The last may set the voters or cluster id. O(1)."""
         assert index >= self.index, f"advance to {index} after index {self.index}"
         self.index = index
         if voters is not None:
@@ -148,7 +151,7 @@ class StateMachine:
         return blake2b(encode_snapshot(self.exchange.to_snapshot()), digest_size=_DIGEST_BYTES).hexdigest()
 
     def to_snapshot(self) -> bytes:
-        """Everything that another node needs to continue from `index` as if it had applied every entry. O(size).
+        """Encode all that another node needs to continue from `index` as if it had applied every entry. O(size).
 
         Canonical: two state machines that have applied the same entries give the same bytes.
         """
@@ -168,8 +171,9 @@ class StateMachine:
 
     @classmethod
     def from_snapshot(cls, raw: bytes, *, trust_closed: bool = False) -> StateMachine:
-        """Raises SnapshotError if the snapshot is truncated, altered, of another version, or contradicts itself.
+        """Restore a state machine from the bytes of `to_snapshot`.
 
+        Raises SnapshotError if the snapshot is truncated, altered, inconsistent or of an unknown version.
         `trust_closed` is as in `Exchange.check`. Nodes use it for the snapshots of their own cluster.
         """
         fields = decode_snapshot(raw)

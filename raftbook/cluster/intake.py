@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """The intake: submissions that a node knows and that the log does not hold yet. A state-based CRDT.
 
-Every submission has a *dot* (origin, sequence): the origin names one start of one node, the sequence counts that
-start's submissions without gaps. The state of an intake is a set of dots with their bytes, and a version vector
-(`watermarks`) below which dots are done with:
+Every submission has a unique id, its *dot*: (origin, sequence). The origin names one start of one node, and the
+sequence numbers that start's submissions without gaps. The state of an intake is a set of dots with their bytes, and a
+version vector (`watermarks`) with the last executed sequence of each origin:
 
     merge        union of the sets, maximum of the vectors, then dropping what the vector covers
 
@@ -13,8 +13,7 @@ grows, a submission that has been executed never comes back (Shapiro, Preguiça,
 replicated data types", 2011; a grow-only set with causal compaction). Deltas are states too: `Intake.delta` gives a
 part of the state, and merging it is the same merge.
 
-What an intake does not do is order: that is the log's, to which the leader's sequencer carries the dots of each
-origin in the sequence in which they were made.
+The intake does not order submissions. The leader's sequencer puts them into the log, each origin's in sequence.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from raftbook.vocabulary.entry_bytes import RawRun
 
 
 class IntakeLimits(NamedTuple):
-    """What the intake holds at the most.
+    """The size limits of the intake.
 
-    `max_items` and `max_bytes` bound what this node takes from its own clients, `account_max_items` what it takes
-    for one account of theirs. Large batches are counted apart, so they never take the room of other commands. What
-    arrives from other nodes is bounded by `peer_max_items` and `peer_max_bytes`.
+    `max_items` and `max_bytes` limit the pending submissions of this node's own clients, and `account_max_items` those
+    of one account. Large batches are counted separately, so they never crowd out other commands. `peer_max_items` and
+    `peer_max_bytes` limit the submissions received from other nodes.
     """
 
     max_items: int = 100_000
@@ -43,7 +42,7 @@ class IntakeLimits(NamedTuple):
 
 @final
 class _Share:
-    """How many of this node's own submissions wait for one account."""
+    """Counts one account's pending submissions under one of this node's origins."""
 
     __slots__ = ("account", "items")
 
@@ -62,12 +61,12 @@ class _OwnOrigin:
         self.last_sequence = 0
         self.size_bytes = 0
         self.waiting: list[_Share] = []
-        """The share of each submission, the oldest first."""
+        """The account counter of each pending submission, oldest first."""
         self._shares: dict[str, _Share] = {}
-        """By account, for those with waiting submissions."""
+        """The counter of each account that has pending submissions."""
 
     def add(self, submissions: Sequence[tuple[str, bytes]], limits: IntakeLimits) -> None:
-        """Counts all of them, or none and raises BusyError."""
+        """Count new submissions. If they exceed a limit, count none and raise BusyError."""
         size_bytes = sum(len(raw) for _account, raw in submissions)
         if len(self.waiting) + len(submissions) > limits.max_items:
             raise BusyError(
@@ -89,7 +88,7 @@ class _OwnOrigin:
         self.size_bytes -= size_bytes
 
     def _take_shares(self, submissions: Sequence[tuple[str, bytes]], most: int) -> list[_Share]:
-        """Count the submissions for their accounts: all of them, or none and raise BusyError."""
+        """Add each submission to its account's counter. If one exceeds `most`, undo all and raise BusyError."""
         taken: list[_Share] = []
         for account, _raw in submissions:
             share = self._shares.get(account)
@@ -134,9 +133,9 @@ class Intake:
         self._peer_items = 0
         self._peer_bytes = 0
         self.taken = 0
-        """How many submissions were ever taken in: while it is the same, there is none that was not there before."""
+        """The number of submissions ever added. If it is unchanged, nothing new has arrived."""
 
-    # What it holds.
+    # Size and contents.
 
     def __len__(self) -> int:
         return len(self._ordinary.waiting) + len(self._batches.waiting) + self._peer_items
@@ -152,7 +151,7 @@ class Intake:
 
     @property
     def last_sequences(self) -> dict[str, int]:
-        """The same for each of this node's origins."""
+        """The newest sequence of each of this node's two origins."""
         return {origin: own.last_sequence for origin, own in self._own.items()}
 
     def state(self) -> tuple[dict[str, dict[int, bytes]], dict[str, int]]:
@@ -172,17 +171,17 @@ class Intake:
         }
 
     def newest(self) -> dict[str, int]:
-        """The highest pending sequence of each origin whose next submission is here."""
+        """The highest pending sequence by origin. Omits origins whose next submission to execute is missing."""
         return {
             origin: self._highest[origin]
             for origin, items in self._pending.items()
             if self._watermarks.get(origin, 0) + 1 in items
         }
 
-    # What changes it.
+    # Adding and removing submissions.
 
     def submit(self, submissions: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
-        """Give this node's own submissions, (account, raw command) each, the next dots; all of them or none.
+        """Add this node's own submissions under the next sequences, all or none. Each is (account, raw command).
 
         Returns the sequence of the first. `origin` may be `batch_origin`.
 
@@ -202,10 +201,10 @@ class Intake:
         return first_sequence
 
     def merge(self, delta: RawRun) -> int:
-        """Take in what another node knows; returns how many submissions were taken.
+        """Add submissions received from another node, and return how many were added.
 
-        What is held, or done with, is passed over. What does not fit within the limits is left out: its origin, or
-        whoever else holds it, offers it again.
+        Those that are already pending or executed are skipped. Those that exceed the limits are dropped: any node that
+        holds them sends them again.
         """
         if delta.origin in self._own:
             return 0
@@ -234,10 +233,11 @@ class Intake:
         )
 
     def _make_peer_room(self, origin: str, sequence: int) -> None:
-        """Leave out what cannot be executed before `sequence` of `origin`, or for want of one before it at all.
+        """Evict peers' submissions that cannot be executed yet, to make room for `sequence` of `origin`.
 
-        Else a full intake that lacks the first submission of each origin would never get it. O(pending); it frees half
-        of what an origin has, so it is not needed for each submission.
+        It evicts later sequences of `origin`, or else those of an origin whose next submission is missing. Otherwise a
+        full intake that lacks the first submission of each origin could never accept it. O(pending), but it frees up to
+        half of an origin's submissions, so it runs rarely.
         """
         victim = origin if any(held > sequence for held in self._pending[origin]) else self._origin_with_gap(origin)
         if victim is None:
@@ -270,7 +270,7 @@ class Intake:
             self._drop(origin, [sequence for sequence in pending if sequence <= watermark])
 
     def _drop(self, origin: str, sequences: Iterable[int]) -> None:
-        """Those that are not pending are passed over. Own submissions must be the oldest."""
+        """Remove these sequences, ignoring any that are not pending. For an own origin, they must be the oldest."""
         pending = self._pending[origin]
         take = pending.pop
         count = len(pending)
@@ -282,7 +282,7 @@ class Intake:
             self._peer_items -= count
             self._peer_bytes -= size_bytes
 
-    # What is read from it.
+    # Reading submissions, for the log and for peers.
 
     def run(self, origin: str, first_sequence: int, max_items: int, max_bytes: int) -> tuple[bytes, ...]:
         """Consecutive pending commands of `origin` from `first_sequence` on, at least one if that one is pending."""

@@ -1,6 +1,6 @@
-"""One member of the cluster without its I/O: ordered log, intake, sequencer, gossip and replicated state, put together.
+"""One member of the cluster without I/O: its ordered log, intake, sequencer, gossip and replicated state.
 
-`Member` takes what happens (a message, a batch on disk, a tick of time, a submission) and says what to do; it
-owns no socket, thread, file handle or clock. The asyncio shell around it is `raftbook.cluster.node`; the simulator's,
-in virtual time, is `raftbook.trials.simulation`. Both drive the same code.
+The caller tells `Member` what happens: a message, a synced batch, a timer or a submission. The member decides what to
+do. It owns no socket, thread, file handle or clock. `raftbook.cluster.node` drives it with asyncio, and
+`raftbook.trials.simulation` runs the same code in virtual time.
 """

@@ -1,15 +1,15 @@
 # Compiled with mypyc.
-"""What time the cluster agrees on: pure decisions over what the members say of their wall clocks.
+"""The cluster's agreed time: pure decisions based on the wall clocks that the members report.
 
-Log time is what the leader writes into its entries, and it never goes back. A leader that trusted its own clock would
-take the whole cluster with it: one entry written an hour ahead makes every node refuse every order for an hour.
+Log time is the timestamp that the leader writes into its entries. It never goes back, so a leader must not trust its
+own clock: one entry written an hour ahead makes every node refuse every order for an hour.
 
-So a member goes by the **agreed clock**: the median of the voters' clocks. Of two in the middle it takes the earlier.
-A clock that it does not know counts as early. So a minority of clocks that are ahead can never carry log time along,
-whoever leads. A minority that is behind can hold log time up, but only while other clocks are unknown.
+A member uses the **agreed clock** instead: the median of the voters' clocks, or the earlier of the two middle ones. An
+unknown clock counts as early. So a minority of fast clocks can never push log time ahead, whoever leads. A minority of
+slow clocks can hold log time back, but only while other clocks are unknown.
 
-A clock is kept as its distance from this member's monotonic clock. So it goes on while its node says nothing, and stays
-right when this member's own wall clock jumps.
+Each clock is stored as its offset (distance) from this member's monotonic clock. So it keeps running while its node is
+silent, and stays right when this member's own wall clock jumps.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ _FOR_EVER: Final = 1 << 80
 
 
 class Clocks:
-    """What one member knows of the wall clocks of all.
+    """Tracks the peers' wall clocks, and computes the agreed clock.
 
-    The median of the peers' clocks and one's own is one's own, held between two of theirs. So `agreed_ns` is O(1) as
-    long as nothing has changed.
+    The median of all clocks equals this member's own clock, clamped between two of the peers' clocks. These bounds are
+    cached, so `agreed_ns` is O(1) until a peer reports or the voters change.
     """
 
     def __init__(self, node_id: str) -> None:
@@ -36,12 +36,12 @@ class Clocks:
         self._distances: dict[str, int] = {}
         """By peer: its wall clock minus this member's monotonic clock, in ns."""
         self._voters: Voters | None = None
-        """Whose clocks these two bounds are made of; None if they are to be made anew."""
+        """The voters for which the bounds below were computed; None if they must be recomputed."""
         self._earliest, self._latest = -_FOR_EVER, _FOR_EVER
-        """Between these distances the agreed clock is this member's own."""
+        """The bounds to which this member's own offset is clamped to get the agreed clock."""
 
     def told(self, peer: str, wall_ns: int, now: float) -> None:
-        """A peer's wall clock shows `wall_ns`, `now` on this member's monotonic clock (s)."""
+        """Record that a peer's wall clock showed `wall_ns` at `now`, in seconds on this member's monotonic clock."""
         self._distances[peer] = wall_ns - int(now * _NS)
         self._voters = None
 
@@ -57,7 +57,7 @@ class Clocks:
         return min(max(own_distance, self._earliest), self._latest)
 
     def _bounds(self, voters: Voters) -> tuple[int, int]:
-        """O(n log n)."""
+        """Return the lowest and highest offset that the median can have, whatever the own clock shows. O(n log n)."""
         peers = sorted([self._distances[voter] for voter in voters if voter in self._distances])
         votes = self._node_id in voters
         unknown_count = len(voters) - votes - len(peers)
@@ -66,11 +66,11 @@ class Clocks:
             place = max(0, place)
             earliest, latest = (-_FOR_EVER, *peers, _FOR_EVER)[place : place + 2]
             return earliest, latest
-        # An observer's own clock counts for nothing.
+        # An observer's own clock is not part of the median.
         return peers[place], peers[place]
 
     def ahead_s(self, own_wall_ns: int, now: float, voters: Voters) -> dict[str, float]:
-        """How far each clock that is known is ahead of the agreed one; below 0 where it is behind."""
+        """Return, by node, the seconds that its clock is ahead of the agreed clock; negative if it is behind."""
         own_distance = own_wall_ns - int(now * _NS)
         agreed = self._agreed_distance(own_distance, voters)
         distances = {**self._distances, self._node_id: own_distance}

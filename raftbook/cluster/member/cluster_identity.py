@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The cluster of a member, and which of its peers belong to another. replication/network/binding.py has the rules."""
+"""Keeps a member apart from the nodes of other clusters. replication/network/binding.py has the rules."""
 
 from __future__ import annotations
 
@@ -17,7 +17,11 @@ from raftbook.state_machine import StateMachine
 
 
 class ClusterIdentity:
-    """Nodes of two clusters meet only in the handshake. But a node may learn its cluster after it has connected."""
+    """Tracks the cluster id of this member and of each connected peer.
+
+    The handshake already refuses nodes of another cluster. But a node may learn its cluster id after it has connected,
+    so the ids are compared again here.
+    """
 
     def __init__(
         self, node_id: str, folder: StorageFolder, transport: PeerTransport, configured_id: str | None
@@ -28,7 +32,7 @@ class ClusterIdentity:
         self._transport = transport
         self._configured_id = configured_id
         self._notices: dict[str, ClusterNotice | None] = {}
-        """What each connected peer has said last; None for a release without ids."""
+        """The last notice of each connected peer; None if its release has no cluster ids."""
         self._apart: dict[str, str] = {}
         if folder.binding is not None:
             self._check_configuration(folder.binding)
@@ -40,7 +44,10 @@ class ClusterIdentity:
 
     @property
     def notice(self) -> ClusterNotice:
-        """What this member tells its peers. With an empty log, it goes by its configuration."""
+        """The notice that tells peers this member's cluster.
+
+        Unbound and with an empty log, it names the configured id.
+        """
         binding, journal = self._folder.binding, self._folder.journal
         if binding is None and self._configured_id is not None and journal.last_index == 0:
             return ClusterNotice(Binding(self._configured_id, since_index=1), is_wish=True)
@@ -48,11 +55,11 @@ class ClusterIdentity:
 
     @property
     def is_fresh(self) -> bool:
-        """Nothing that this member knows speaks against founding a cluster."""
+        """Whether this member could found a cluster: its log is empty, and it has no stored or configured id."""
         return self._folder.journal.last_index == 0 and self.notice.binding is None
 
     def review(self, state: StateMachine) -> None:
-        """Bind this member as soon as it knows that the id is committed: by its log, or by a snapshot."""
+        """Bind this member to its cluster id, once its log or a snapshot shows that the id is committed."""
         if self._folder.binding is not None:
             return
         entry = self._folder.journal.committed_id_entry
@@ -80,24 +87,32 @@ class ClusterIdentity:
             self._apart[peer] = reason
 
     def check(self, peer: str) -> None:
-        """Before each message of a peer. Raises ProtocolError if it belongs to another cluster."""
+        """Raises ProtocolError if `peer` belongs to another cluster. Call it before handling each message."""
         if peer in self._apart:
             raise ProtocolError(self._apart[peer])
 
     def is_confirmed(self, peer: str) -> bool:
-        """Whether both have the same id, or both have none. Otherwise one of them lags, or is of another cluster."""
+        """Whether `peer` has this member's cluster id, or neither has one.
+
+        If not, one lags or is in another cluster.
+        """
         notice = self._notices.get(peer)
         theirs = None if notice is None or notice.binding is None else notice.binding.cluster_id
         return theirs == self.cluster_id
 
     def may_vote_for(self, candidate: str) -> bool:
-        """A founder with an empty log has its vote for a new cluster. In one that exists, it may have lost its disk."""
+        """Whether this member may vote for `candidate`. With an empty log, their cluster ids must match.
+
+        A founder with an empty log may vote in a new cluster. In an existing cluster, its log may be empty because it
+        has lost its disk.
+        """
         return self._folder.journal.last_index > 0 or self.is_confirmed(candidate)
 
     def may_follow(self, leader: str, *, is_installing: bool) -> bool:
-        """Before each message that brings entries. With an empty log, this member joins the cluster of its leader.
+        """Whether this member may accept entries or a snapshot from `leader`. Call it before each such message.
 
-        It joins none while it installs a snapshot, since that may be of another cluster.
+        A member with an empty log binds itself to the leader's cluster here. It does not while it installs a snapshot,
+        since that snapshot may come from another cluster.
         """
         if self._folder.journal.last_index > 0:
             return True
@@ -109,7 +124,7 @@ class ClusterIdentity:
         return self._folder.binding is not None
 
     def _bind(self, binding: Binding) -> None:
-        """Raises as the constructor does."""
+        """Store the binding, and tell the peers. Raises DataFolderError if the configuration names another cluster."""
         self._check_configuration(binding)
         self._folder.bind(binding)
         for peer, notice in self._notices.items():

@@ -1,12 +1,12 @@
-"""Do the nodes' states agree? Each tells (index, digest chain) with its reports; this decides what follows from it.
+"""Detects diverged states by comparing the (log index, chain digest) that each node sends in its reports.
 
 The digest chain is a hash chain, so two members that agree at an index have agreed at every earlier one, and two that
 differ will never agree again. So it is enough to keep, for each peer, the highest index of agreement, or that it
 differs.
 
-**Who is wrong** is a question of majority: a member from which more than half of the voters differ cannot be one of
-a majority that agrees, so it halts. With fewer known to differ it may be the others that are wrong; they find out the
-same way. Two members that differ while the rest is away stay as they are until a third one speaks.
+The majority decides who is wrong. A member halts if more than half of the voters differ from it, since it cannot belong
+to a majority that agrees. If fewer differ, they may be the wrong ones, and they find out in the same way. Two members
+that differ while the others are away keep running until a third one reports.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Difference(NamedTuple):
 
 
 class DigestComparison:
-    """What one member knows of the others' states. O(1) a claim, apart from looking up an own digest."""
+    """Compares the peers' digests with this member's. O(1) per claim, plus the lookup of its own digest."""
 
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
@@ -46,7 +46,7 @@ class DigestComparison:
 
     @property
     def differences(self) -> list[Difference]:
-        """One for each peer that differs, by peer."""
+        """The first difference found with each peer, sorted by peer."""
         return [self._differences[peer] for peer in sorted(self._differences)]
 
     def is_outvoted(self, voters: Voters) -> bool:
@@ -54,18 +54,21 @@ class DigestComparison:
         return is_majority(voters, self._differences)
 
     def claimed(self, peer: str, claim: Claim) -> None:
-        """A peer's word. One that waits to be compared is not replaced, or it might never be."""
+        """Queue a peer's claim for `review`, unless an earlier one still waits.
+
+        If newer claims replaced it, a member that lags might never reach the index of any.
+        """
         if claim.digest:
             self._waiting.setdefault(peer, claim)
 
     def forget(self, peer: str) -> None:
-        """The peer may come back with another state, rebuilt."""
+        """Drop all that is known of a disconnected peer. It may come back with a rebuilt state."""
         self._waiting.pop(peer, None)
         self.agreed.pop(peer, None)
         self._differences.pop(peer, None)
 
     def review(self, own_index: int, digest_at: Callable[[int], str | None]) -> None:
-        """Compare what can be compared now.
+        """Compare the queued claims whose index this member has reached.
 
         `digest_at` answers None for an index that is so old that its digest is not held; such a claim is dropped.
         """
@@ -82,7 +85,7 @@ class DigestComparison:
                 self._differences[peer] = Difference(peer, claim.log_index, own_digest, claim.digest)
 
     def agreed_index(self, own_index: int, voters: Voters) -> int:
-        """Up to here more than half of the voters are known to have the same digests as this member."""
+        """The highest index at which a majority of the voters is known to have this member's digest."""
         agreed = {**self.agreed, self._node_id: own_index}
         indexes = sorted([agreed.get(voter, 0) for voter in voters], reverse=True)
         return indexes[len(voters) // 2]

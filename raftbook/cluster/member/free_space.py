@@ -1,13 +1,13 @@
 # Compiled with mypyc.
-"""Who has space on its disk, and what follows from it: pure decisions over what the members say of themselves.
+"""The handling of full disks: pure decisions based on the free space that the members report.
 
 | who is full | what happens |
 |---|---|
-| a follower | it refuses submissions; the leader sends it heartbeats alone, so it applies no more; the others go on |
-| the leader | the same, and it hands over to a voter that has space; until then it proposes nothing |
-| so many that the rest is no majority | every node refuses submissions, and no leader proposes anything |
+| a follower | it refuses submissions; the leader sends it only heartbeats, so it applies no more; the others go on |
+| the leader | the same, and it transfers leadership to a voter that has space; until then it proposes nothing |
+| so many that no majority has space | every node refuses submissions, and no leader proposes anything |
 
-Reads go on everywhere. Who is not connected is not counted: then it is no matter of space that nothing can be ordered.
+All nodes keep serving reads. Disconnected nodes are not counted, so a lost quorum is never blamed on disk space.
 """
 
 from __future__ import annotations
@@ -25,33 +25,33 @@ _HYSTERESIS: Final = 8
 
 
 class FreeSpace:
-    """What one member knows about the space of all of them. O(nodes) a question."""
+    """Tracks which members have disk space. Each check is O(nodes)."""
 
     def __init__(self, node_id: str, margin_bytes: int) -> None:
         self._node_id = node_id
         self._margin_bytes = margin_bytes
         self.figures: StorageFigures | None = None
-        """What was measured last on this member's disk."""
+        """The latest measurement of this member's disk."""
         self.has_space = True
-        """This member has. Before the first figures, it is taken to have some."""
+        """Whether this member's disk has space. True until the first measurement."""
         self._full_peers: set[str] = set()
         self._recovering: set[str] = set()
-        """Those whose space helps nobody: what they acknowledge does not count."""
+        """The recovering peers. Their space is ignored, since their acknowledgements do not count for a majority."""
 
     @property
     def has_whole_reserve(self) -> bool:
-        """Whether what need not be written now, such as a snapshot, takes no space from what must be."""
+        """Whether the reserve file has its full size. If not, a snapshot would take space that the log needs."""
         return self.figures is None or self.figures.reserve_bytes >= reserve_file_bytes(self._margin_bytes)
 
     def can_spare(self, size_bytes: int) -> bool:
-        """Whether so much can be written without need, and twice the margin stays free."""
+        """Whether an optional write of `size_bytes` would leave at least twice the margin free."""
         figures = self.figures
         return self.has_space and figures is not None and figures.free_bytes >= 2 * self._margin_bytes + size_bytes
 
     def measured(self, figures: StorageFigures, lacked_bytes: int = 0) -> bool:
-        """Take new figures in; True if they change whether there is space.
+        """Record a measurement of this member's disk. Returns whether `has_space` changed.
 
-        `lacked_bytes`: what had to be written lately and found no space, so it must fit in besides the margin.
+        `lacked_bytes` is the size of a recent write that failed for lack of space. It must fit on top of the margin.
         """
         self.figures = figures
         had_space = self.has_space
@@ -60,7 +60,7 @@ class FreeSpace:
         return self.has_space != had_space
 
     def told(self, peer: str, *, storage_full: bool, is_voter: bool) -> None:
-        """What a peer reports of itself, which holds until it says otherwise. Before its first report it has space."""
+        """Record whether a peer is full or recovering. A peer that has not reported yet is assumed to have space."""
         for peers, belongs in ((self._full_peers, storage_full), (self._recovering, not is_voter)):
             if belongs:
                 peers.add(peer)
@@ -72,13 +72,19 @@ class FreeSpace:
         return [peer for peer in connected if peer not in self._full_peers]
 
     def may_propose(self, connected: Sequence[str], voters: Voters) -> bool:
-        """Whether a leader should put anything new into the log. It asks at every step; hardly ever is anyone full."""
+        """Whether disk space allows the leader to propose entries.
+
+        It runs at every step, so it is O(1) if none is full.
+        """
         if not self.has_space:
             return False
         return not self._full_peers or not self._majority_lacks_space(connected, voters, is_voter=True)
 
     def check(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> None:
-        """Raises StorageFullError if nothing new should be taken. `is_voter`: of this member."""
+        """Raises StorageFullError if this disk is full, or full disks leave no majority.
+
+        `is_voter` says whether this member votes.
+        """
         if self.has_space and not self._full_peers:
             return
         has_alternative = not self._majority_lacks_space(connected, voters, is_voter=is_voter)
@@ -92,7 +98,7 @@ class FreeSpace:
             )
 
     def _majority_lacks_space(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> bool:
-        """A majority can be reached, but none that has space."""
+        """Whether a majority of the voters is connected, but those with space are not a majority."""
         counted = [peer for peer in connected if peer in voters and peer not in self._recovering]
         flags = [peer not in self._full_peers for peer in counted]
         if is_voter:

@@ -1,12 +1,11 @@
 # Compiled with mypyc.
-"""How submissions travel to the leader: which part of the intake to send to whom, as a pure decision.
+"""Gossip of submissions: a pure decision on which part of the intake to send to which peer.
 
-The direct way is enough almost always: whatever a node's intake holds goes to the leader at once. What is not
-executed after `SPREAD_AFTER_S` (there is no leader, or this node cannot reach it) goes to every peer, and they pass
-it on; so a submission gets through wherever any path leads to the leader. What is not executed `REPEAT_AFTER_S`
-later is sent again, since the receiver may have had no room for it.
+Normally a node sends its pending submissions straight to the leader. It sends them to every peer if it has no leader,
+or if one is still pending after `SPREAD_AFTER_S`. The peers pass them on, so a submission gets through if any path
+leads to the leader. After another `REPEAT_AFTER_S` they are sent again, since the receiver may have had no room.
 
-Merging is idempotent, so sending too often costs bytes and nothing else.
+Merging is idempotent, so sending too often only costs bandwidth.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ DELTAS_AT_ONCE: Final = 16
 
 
 class Gossip:
-    """What each peer was sent on the present connection."""
+    """Tracks the submissions sent to each peer on its current connection, and picks those to send next."""
 
     def __init__(self, intake: Intake) -> None:
         self._intake = intake
@@ -44,11 +43,11 @@ class Gossip:
 
     @property
     def due_at(self) -> float:
-        """When the next `review` has something to look at, where anything waits in the intake."""
+        """The time of the next check in `review`. It matters only while the intake is not empty."""
         return self._reviewed_at + SPREAD_AFTER_S
 
     def review(self, now: float) -> None:
-        """Look from time to time at what does not get through: call it often, it does something seldom."""
+        """Check for stuck submissions, so that `due` spreads or repeats them. It acts once per `SPREAD_AFTER_S`."""
         if now - self._reviewed_at < SPREAD_AFTER_S:
             return
         held = self._intake.oldest()
@@ -63,7 +62,7 @@ class Gossip:
                 sent.clear()
 
     def due(self, leader: str | None) -> Iterator[tuple[str, list[RawRun]]]:
-        """(peer, deltas) to send now, in pieces that fit a message. `leader` is a peer, or None if there is none."""
+        """Yield the (peer, deltas) to send now, one message each, and count them as sent. `leader` may be unknown."""
         peers = sorted(self._sent) if self._overdue or leader is None else [leader]
         for peer in peers:
             sent = self._sent.get(peer)

@@ -1,18 +1,19 @@
 # Compiled with mypyc.
-"""Who writes a batch of the log: the node's loop, or the thread beside it. A pure decision.
+"""Chooses whether the event loop or the writer thread writes a batch of the log. A pure decision.
 
-A lone order makes a small batch. To hand it to the thread and back takes about as long as a fast disk needs to sync it.
-So the loop writes it, and stands still meanwhile. If the disk hangs just then, the node is silent, like a stopped
+A lone order makes a small batch. Passing it to the thread and back takes about as long as a fast disk needs to sync it.
+So the loop writes it, and is blocked meanwhile. If the disk hangs just then, the node is silent, like a stopped
 process. Therefore the loop writes a batch only if all of this holds:
 
 - The batch is small, and needs only one write and one sync.
 - Recent syncs were fast, and the disk has space.
 - The other voters can go on without this node (`Electorate.is_dispensable`).
 
-The loop writes no MARK after its batch, since the next batch says the same. If none comes, the thread writes the MARK.
+A MARK record says that the log before it was synced. The loop writes none after its batch, since the next batch says
+the same. If no batch follows, the thread writes the MARK.
 
-While all batches are small, the thread puts zeros ahead of the log (`WriteAheadLog.write_zeros`). Large batches would
-use them up at once, so that every byte would be written twice.
+While all batches are small, the thread preallocates the log file with zeros (`WriteAheadLog.write_zeros`). Large
+batches would use the zeros up at once, so that every byte would be written twice.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAhe
 
 SMALL_BATCH_BYTES: Final = 1024
 FAST_SYNC_S: Final = 0.002
-"""A slower sync adds the difference to the disk's lag, and a faster one takes the difference off."""
+"""The time of a fast sync. The disk's *lag* is a running sum: each sync adds its own time minus this one."""
 TOLERATED_LAG_S: Final = 0.01
 FIRST_LAG_S: Final = 0.02
-"""A disk has to show that it is fast."""
+"""The initial lag. It is above the tolerated lag, so a disk must first prove to be fast."""
 MOST_LAG_S: Final = 0.1
 DISTRUST_S: Final = 60.0
-"""How long the thread writes everything after the disk has hung long enough to risk an election."""
+"""After a disk stall long enough to risk an election, the thread does all writes for this long."""
 SMALL_BATCHES_BEFORE_ZEROS: Final = 16
 
 
@@ -59,7 +60,7 @@ class LoneWrites:
         self._position_at_beat = wal.position
 
     def take_batch(self) -> Batch | None:
-        """What waits, if the loop is to write it now. Ask only while the thread is idle."""
+        """Take the waiting batch if the loop should write it, else return None. Call only while the thread is idle."""
         wal = self._wal
         if not 0 < wal.waiting_bytes <= SMALL_BATCH_BYTES or not wal.next_batch_is_simple:
             return None
@@ -67,20 +68,20 @@ class LoneWrites:
         return wal.take_batch() if is_fast and self._space.has_space and self._raft.electorate.is_dispensable else None
 
     def written_by_loop(self, batch: Batch, took_s: float) -> None:
-        """The batch of `take_batch` is on disk. What waited for it is sent."""
+        """Record that the batch from `take_batch` is on disk, and send the messages that waited for it."""
         self._wal.mark_durable(batch)
         self.note_sync(batch.size_bytes, took_s)
         self._raft.stood_still(took_s)
         self._raft.synced()
 
     def note_sync(self, size_bytes: int, took_s: float) -> None:
-        """It took so long to write and sync a batch, on the loop or in the thread."""
+        """Record the time taken to write and sync a batch, on the loop or in the thread."""
         self._small_batches = self._small_batches + 1 if size_bytes <= SMALL_BATCH_BYTES else 0
         self._lag_s = max(0.0, min(MOST_LAG_S, self._lag_s + took_s - FAST_SYNC_S))
         self.note_work(took_s)
 
     def note_work(self, took_s: float) -> None:
-        """Some work on the disk took so long, such as writing zeros or compacting the log."""
+        """Record the time of any disk work, such as compaction. If it was very long, stop writing on the loop."""
         if took_s >= self._dangerous_sync_s:
             self._distrusted_until = self._clock() + DISTRUST_S
 

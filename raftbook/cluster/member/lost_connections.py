@@ -9,9 +9,9 @@ from raftbook.engine.sessions.session import Session
 from raftbook.vocabulary.commands import SessionLogoff
 
 SILENT_REPORTS: Final = 20
-"""A node is silent after so many reports of the leader without one of its own: 5 s.
+"""A node counts as silent once the leader has sent this many reports without getting one from it: 5 s.
 
-Reports are counted, and not seconds. So a leader that was frozen does not take all other nodes for silent.
+Counting reports instead of seconds keeps a leader that was frozen from taking all other nodes for silent.
 """
 
 
@@ -19,9 +19,9 @@ class LostConnections:
     def __init__(self, origin: str) -> None:
         self._origin = origin
         self._origins: dict[str, str] = {}
-        """By connected peer."""
+        """The current origin of each connected peer. It changes when the peer restarts."""
         self._missed: dict[str, int] = {}
-        """By peer with a session: the reports of this leader since the peer's last one."""
+        """For each peer with a session, the number of reports that this leader has sent since the peer's last one."""
 
     def connected(self, peer: str, start: int) -> None:
         self._origins[peer] = f"{peer}.{start:x}"
@@ -33,11 +33,11 @@ class LostConnections:
         self._missed.pop(peer, None)
 
     def follow(self) -> None:
-        """Call this in place of `logoffs` while the member does not lead."""
+        """Reset the counts of missed reports. Call it instead of `logoffs` while the member is not the leader."""
         self._missed.clear()
 
     def logoffs(self, sessions: Iterable[Session]) -> list[SessionLogoff]:
-        """For the connections of nodes that have restarted or are silent. Call it with each report. O(sessions)."""
+        """Return logoffs for the sessions of restarted or silent nodes. Call it with each report. O(sessions)."""
         own_node = _node_of(self._origin)
         others = [(one, one.connected_at) for one in sessions if one.connected_at and one.connected_at != self._origin]
         self._missed = {node: self._missed.get(node, 0) + 1 for node in {_node_of(origin) for _, origin in others}}

@@ -1,12 +1,12 @@
 # Compiled with mypyc.
 """One member put together: ordered log, intake, gossip, sequencer and replicated state, without any I/O.
 
-Whoever drives it
+The caller that drives it
 
 - hands in what arrives: `connected`, `disconnected`, `received`, `submit`;
 - calls `step` after each of these, when `due_at` has come, and again at once while it answers True;
 - calls `report` every `REPORT_S`;
-- tells with `measured` how much space the disk has, now and then and after each batch;
+- passes the free disk space to `measured`, periodically and after each batch;
 - writes the write-ahead log's batches to disk, one at a time, and calls `raft.synced` after each;
 - writes a batch at once if `lone_writes` offers it: a leader after `step`, so that its followers write meanwhile;
   any other member before `step`, so that it confirms new entries before it executes earlier ones;
@@ -92,7 +92,7 @@ DEFAULT_NOT_AFTER_S: Final = 5.0
 """How long a submission may wait for its place in the log, unless the client says otherwise."""
 
 READY_LAG_ENTRIES: Final = 64
-"""A node this far behind what the leader had committed a moment ago still counts as caught up."""
+"""A node still counts as caught up if it is at most this many entries behind the leader's reported commit index."""
 
 _NS: Final = 1_000_000_000
 
@@ -102,11 +102,14 @@ _OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
 class HeardReport(NamedTuple):
     report: NodeReport
     at: float
-    """On the member's clock."""
+    """The time of arrival, on the member's monotonic clock."""
 
 
 class Member:
-    """See the module's docstring. Whatever a method raises, other than where it says so, halts the node."""
+    """Makes a node's decisions about its log, intake and state. The module's docstring says how to drive it.
+
+    Any exception that a method does not document halts the node.
+    """
 
     def __init__(
         self,
@@ -122,11 +125,11 @@ class Member:
         settings: MemberSettings,
         wrap_replica: Callable[[StateReplica], StateReplica] = lambda replica: replica,
     ) -> None:
-        """`members` found the cluster. Afterwards, the log says who votes.
+        """`members` are the founders of the cluster. They vote until the log names the voters.
 
         `clock` gives monotonic seconds, `wall_clock_ns` nanoseconds since the epoch.
 
-        `wrap_replica` lets the simulator look on at everything that the log does to the state.
+        `wrap_replica` lets the simulator observe every change that the log makes to the state.
         """
         self._node_id = node_id
         self._folder = folder
@@ -153,7 +156,7 @@ class Member:
         self.heard: dict[str, HeardReport] = {}
         """The last report of each peer, whether it is connected or not."""
         self.releases: dict[str, Release] = {node_id: settings.release}
-        """What each node ran when it was connected last."""
+        """The release that each node ran when it was last connected."""
         self._members = members
         self.raft = RaftNode(
             node_id=node_id,
@@ -189,7 +192,7 @@ class Member:
         )
         self.lone_writes = LoneWrites(folder.wal, self.raft, self.space, clock, settings.raft, settings.zeros_bytes)
 
-    # How it stands.
+    # Status.
 
     @property
     def state(self) -> StateMachine:
@@ -205,7 +208,7 @@ class Member:
 
     @property
     def log_time_now(self) -> int:
-        """The log time that a command entered now can expect, in ns: what `not_after` is to be counted from.
+        """The log time that a command entered now can expect, in ns. Deadlines (`not_after`) are counted from it.
 
         Log time never goes back, so it can be ahead of the agreed clock.
         """
@@ -213,23 +216,23 @@ class Member:
 
     @property
     def log_time_ahead_s(self) -> float:
-        """How far log time is ahead of the agreed clock; 0 where it is not."""
+        """The seconds that log time is ahead of the agreed clock, or 0."""
         return max(0, self.state.exchange.time - self._agreed_clock_ns()) / _NS
 
     @property
     def clocks_ahead_s(self) -> dict[str, float]:
-        """How far the wall clock of each node that has told it is ahead of the agreed clock (see clocks.py)."""
+        """The seconds that each node's wall clock, if known, is ahead of the agreed clock (see clocks.py)."""
         ahead_s = self._clocks.ahead_s(self._wall_clock_ns(), self._clock(), self.raft.voters)
         removed = {record.node_id for record in self.state.exchange.nodes.values() if record.removed_at is not None}
         return {node: ahead_s[node] for node in ahead_s if node == self._node_id or node not in removed}
 
     def _agreed_clock_ns(self) -> int:
-        """The time to go by. Nothing here but `Clocks` may trust this member's own wall clock."""
+        """The cluster's agreed time. Always use it instead of this member's own wall clock, which may be wrong."""
         return self._clocks.agreed_ns(self._wall_clock_ns(), self._clock(), self.raft.voters)
 
     @property
     def is_ready(self) -> bool:
-        """There is a leader, and this member has applied what it had committed a moment ago."""
+        """Whether this member is a leader that can order commands, or has caught up with a connected leader."""
         if self.raft.leads:
             return self.raft.ready_to_propose and not self.proposer.is_founding
         committed_index = self._leaders_commit_index
@@ -237,12 +240,12 @@ class Member:
 
     @property
     def is_behind(self) -> bool:
-        """It follows a leader that has committed more, a moment ago, than this member has applied."""
+        """Whether this member lags its connected leader by more than `READY_LAG_ENTRIES`."""
         return self._leaders_commit_index is not None and not self.is_ready
 
     @property
     def is_left_out(self) -> bool:
-        """Its disk is full, so it gets no entries, while its leader has space to go on."""
+        """Whether this member gets no entries because its disk is full, while its leader has space to go on."""
         leader = self.raft.leader
         if not self.storage_full or leader is None or leader not in self.heard:
             return False
@@ -250,7 +253,7 @@ class Member:
 
     @property
     def _leaders_commit_index(self) -> int | None:
-        """What another leader has said of itself, as long as there is a connection to it."""
+        """The commit index that the leader last reported. None if this member leads, or has no connected leader."""
         leader = self.raft.leader
         if leader is None or leader not in self._transport.connected or leader not in self.heard:
             return None
@@ -273,13 +276,13 @@ class Member:
 
     @property
     def storage_full(self) -> bool:
-        """Its disk has no space for anything new."""
+        """Whether this member's disk is too full for new commands."""
         return not self.space.has_space
 
-    # What drives it.
+    # Inputs from the node.
 
     def measured(self, figures: StorageFigures) -> bool:
-        """How much space the disk has now; True if that makes it full, or no longer so. Then the peers hear at once."""
+        """Record a disk measurement. If `storage_full` changes, tell the peers at once and return True."""
         changed = self.space.measured(figures, self.raft.lacks_space_bytes)
         if changed:
             self._transport.send_many(self._transport.connected, self.own_report())
@@ -292,14 +295,17 @@ class Member:
 
         Raises:
             BusyError: the intake is full, or the log is empty, and so the feature level unknown; nothing was taken.
-            StorageFullError: the disk is, or those of so many others that nothing can be ordered; nothing was taken.
+            StorageFullError: this disk is full, or full disks leave no majority; nothing was taken.
             NotEnabledError: a command needs another feature level; nothing was taken.
             MajorityNeededError: a command removes a node that the cluster needs; nothing was taken.
         """
         return self.submit_encoded(self.encoded(commands))
 
     def encoded(self, commands: Sequence[Submission]) -> list[tuple[str, bytes]]:
-        """(account, raw command) each, for `submit_encoded`: whoever has very many encodes them by and by."""
+        """Encode commands as (account, raw command) for `submit_encoded`, and check that the cluster allows them.
+
+        This is a separate step, so that a caller can encode a large batch in slices.
+        """
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
         is_newest = self.state.exchange.feature_level == NEWEST_LEVEL
         not_after_bytes = encode_item(not_after)
@@ -310,7 +316,7 @@ class Member:
                     self._check_enabled(command.decoded())
                 encoded.append((command.account, command.encoded(not_after_bytes)))
                 continue
-            # The operators' commands take no account's share of the intake.
+            # Operators' commands do not count against any account's limit in the intake.
             account = command.account if isinstance(command, OF_TRADERS) else ""
             if not (account and is_newest):
                 self._check_enabled(command)
@@ -359,7 +365,7 @@ class Member:
             )
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
-        """See `submit`. `origin` may be the intake's `batch_origin`."""
+        """As `submit`, for commands that are already encoded. `origin` may be the intake's `batch_origin`."""
         self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.is_voter)
         return self.intake.submit(commands, origin)
 
@@ -377,11 +383,11 @@ class Member:
             self.releases[peer] = BEFORE_LEVELS
         else:
             self._transport.send(peer, self._settings.release)
-        # Before the peer can lead: it must not be left alone with its own clock.
+        # Send our clock before any vote, so that the peer never leads knowing only its own clock.
         self._tell_wall_clock((peer,))
         self.raft.connected(peer, hello)
         if self.storage_full:
-            # If it leads, before it sends much for which there is no space.
+            # The peer may be the leader. Tell it now, before it sends many entries that do not fit.
             self._transport.send(peer, self.own_report())
 
     def disconnected(self, peer: str) -> None:
@@ -392,20 +398,23 @@ class Member:
         self.raft.disconnected(peer)
 
     def received(self, peer: str, message: Message) -> None:
-        """Raises:
-        ProtocolError: the peer breaks the protocol; the connection is to be closed, nothing else happened.
-        LogConflictError: the peer has another log.
-        StateDivergedError: see `report`.
+        """Handle a message from a peer.
+
+        Raises:
+            ProtocolError: the peer broke the protocol. Close the connection; nothing else has changed.
+            LogConflictError: the peer has another log.
+            StateDivergedError: see `report`.
         """
         self.identity.check(peer)
-        # By the very type: the messages have a metaclass for which `isinstance` asks around.
+        # Compare exact types: the metaclass of the messages makes `isinstance` slow.
         if type(message) is NodeReport:
             if message.role not in ("observer", RECOVERING) or message.last_index > self._folder.journal.last_index:
                 self._check_known(peer)
             self.heard[peer] = HeardReport(message, self._clock())
             self.space.told(peer, storage_full=message.storage_full, is_voter=message.role != RECOVERING)
             self.raft.set_paused(peer, is_paused=message.storage_full)
-            if message.leader is not None and not message.storage_full:  # Otherwise it cannot log off its connections.
+            # A peer without a leader or without disk space cannot log off its connections, so it counts as silent.
+            if message.leader is not None and not message.storage_full:
                 self._lost_connections.heard(peer)
             self._digests.claimed(peer, Claim(message.digest_index, message.digest))
             self._compare_digests()
@@ -443,9 +452,10 @@ class Member:
         identity.review(self.state)
 
     def kept_out(self, peer: str) -> None:
-        """The handshake has refused `peer`, which has a log. Raises LogConflictError if this member may be at fault.
+        """Handle a peer that has a log, and that the handshake refused as part of another cluster.
 
-        It is not if an operator has confirmed its cluster, in the configuration or by a recovery.
+        Raises LogConflictError if this member may be the one in the wrong cluster. That is ruled out if an operator has
+        confirmed its cluster, in the configuration or by a recovery.
         """
         binding = self._folder.binding
         if self._settings.cluster_id is None and not (binding is not None and binding.is_recovered):
@@ -462,22 +472,23 @@ class Member:
             raise log_conflict(f"{self._node_id} has the only vote, but has never heard of {peer}, which has a log")
 
     def halts(self, error: Exception) -> None:
-        """Writes down a reason that a restart must not undo. Raises StorageError if the disk refuses."""
+        """Record on disk why the node halts, if it must not simply restart. Raises StorageError if the write fails."""
         if isinstance(error, StateDivergedError):
             self._folder.keep_evidence(str(error), self.differences, self.state)
         elif isinstance(error, LogConflictError) and self.raft.voters == (self._node_id,):
-            # It needs nobody to go on. So it would take orders after each start, until it meets the other node again.
+            # A sole voter needs no peer. Without the file, it would take orders after each restart until it meets the
+            # other node again.
             self._folder.keep_conflict(str(error))
 
     def step(self) -> bool:
         """Do what is due; True if there is more to do at once.
 
-        The Raft node ticks; the leader packs what waits into entries, any other member sends it on to the leader. The
-        leader also lets log time pass where orders are to expire and nothing else is to be ordered.
+        The Raft node ticks. The leader packs pending submissions into entries, and other members forward theirs to it.
+        An idle leader also proposes an empty entry when orders are due to expire, which advances log time.
         """
         self._gossip.review(self._clock())
         if self.raft.leads:
-            # So the next entry and the notice that the last one is committed leave in one write.
+            # Propose before the tick, so that the next entry and the last one's commit notice leave in one write.
             self.proposer.order_submissions()
         self.raft.tick()
         self.identity.review(self.state)
@@ -489,10 +500,10 @@ class Member:
 
     @property
     def due_at(self) -> float:
-        """When `step` has something to do if nothing else happens before: on `clock`, and anew after each step.
+        """The time on `clock` at which `step` next has work, if nothing arrives before. Read it after each step.
 
-        It may be earlier than need be. Where a wall clock jumps, an expiry can be due before; so look again at every
-        report.
+        It may be earlier than necessary. A jump of a wall clock can bring an expiry forward, so also read it again
+        after every report.
         """
         due_at = self.raft.due_at
         if len(self.intake):
@@ -500,14 +511,14 @@ class Member:
         return min(due_at, self.proposer.due_at)
 
     def transfer_leadership(self) -> bool:
-        """Begin to give leadership away, if this member has it, if possible to one with space on its disk.
+        """Start a leadership transfer if this member leads, preferably to a voter with disk space.
 
         See `LeaderSide.transfer_leadership`.
         """
         return self.raft.transfer_leadership(among=self.proposer.voters_with_space or None)
 
     def report(self) -> None:
-        """Tell the peers how this member stands.
+        """Send this member's status and clock to its peers, and run the periodic checks and leader duties.
 
         Raises:
             StateDivergedError: this member's state is not that of the cluster.
@@ -525,7 +536,7 @@ class Member:
             self.raft.transfer_leadership(among=self.proposer.voters_with_space)
         self._log_off_lost_connections()
 
-    # What it does then.
+    # Helpers of `step` and `report`.
 
     def _log_off_lost_connections(self) -> None:
         if not self.raft.ready_to_propose:
@@ -539,7 +550,7 @@ class Member:
                     self._last_logoff = self.submit_encoded([("", encode_logged(logoff))])
 
     def _show_life(self) -> None:
-        """In the middle of a long entry. Otherwise its peers would close their connections, and elect a leader."""
+        """Send heartbeats during a long entry. Otherwise the peers would disconnect and elect another leader."""
         if self._clock() - self._showed_life_at >= self._settings.raft.heartbeat_s:
             self._showed_life_at = self._clock()
             self.raft.show_leadership()
@@ -552,7 +563,10 @@ class Member:
 
     @property
     def _may_gossip(self) -> bool:
-        """With an empty log, it may be connected to two clusters. It must not carry commands from one to the other."""
+        """Whether this member may exchange submissions with peers: only once its log has an entry.
+
+        With an empty log it may be connected to two clusters, and must not carry commands from one to the other.
+        """
         return self._folder.journal.last_index > 0
 
     def _send_submissions(self) -> None:
@@ -562,12 +576,12 @@ class Member:
             self._transport.send(peer, IntakeDelta(runs_message))
 
     def _check_membership(self) -> None:
-        """A removed node learns it from the log, like every other."""
+        """Raises NodeRemovedError if the log has removed this node, and the node has caught up with the leader."""
         record = self.state.exchange.nodes.get(self._node_id)
         if record is None or record.removed_at is None or self._node_id in self.raft.voters:
             return
         leaders_index = self._leaders_commit_index
-        # What the leader said before the removal does not tell whether the node was added again.
+        # Wait for a leader's report from after the removal. An older one cannot show whether the node was added again.
         if leaders_index is not None and record.removed_at <= leaders_index <= self.raft.applied_index:
             raise NodeRemovedError(
                 f"{self._node_id} was removed from the cluster at log index {record.removed_at}, so it stops; if it is "
@@ -578,7 +592,8 @@ class Member:
     def _compare_digests(self) -> None:
         self._digests.review(self.state.index, self.state.digest_at)
         voters, leader = self.raft.voters, self.raft.leader
-        # A log that does not know its leader as a voter may be that of another cluster, and then its voters are wrong.
+        # If the leader is not among our voters, our log may be another cluster's. Its list of voters is then useless,
+        # so a difference from the leader alone is enough to halt.
         differs_from_stranger = leader not in voters and any(peer == leader for peer, *_ in self.differences)
         if differs_from_stranger or self._digests.is_outvoted(voters):
             index = min(difference.log_index for difference in self.differences)
@@ -591,15 +606,15 @@ class Member:
 
     @property
     def differences(self) -> list[Difference]:
-        """Which peers have another state, as far as is known; there may be no majority yet that says who is wrong."""
+        """The known digest differences with peers. There may be no majority yet that says who is wrong."""
         return self._digests.differences
 
     # Snapshots.
 
     def snapshot_due(self) -> tuple[int, int] | None:
-        """(index, term) of the snapshot of the present state that should be written now, if one should.
+        """Return the (index, term) of the current state if a snapshot is due, else None.
 
-        None while the reserve is not whole: a snapshot must not take the space that the log needs.
+        None is due while the disk reserve is in use: a snapshot must not take the space that the log needs.
         """
         index = self.raft.applied_index
         is_due = (
@@ -626,8 +641,10 @@ class Member:
         return latest is None or size_bytes > share * latest.size_bytes
 
     def _turn_of(self, index: int) -> int:
-        """How many snapshots are due up to `index`. The voters take turns, each a part of `snapshot_entries` after
-        the one before: while one forks, and its child takes a processor, the others make a majority without it.
+        """The number of snapshots that are due up to `index`.
+
+        The voters' snapshots are staggered evenly over `snapshot_entries`. So while one voter forks and its child takes
+        a processor, the others form a majority without it.
         """
         voters, interval = self.raft.voters, self._settings.snapshot_entries
         offset = voters.index(self._node_id) * interval // len(voters) if self._node_id in voters else 0
@@ -635,11 +652,11 @@ class Member:
 
     @property
     def has_space_for_snapshots(self) -> bool:
-        """Where this turns false, a snapshot that is being written should be given up."""
+        """Whether the disk has room for snapshots. When it turns false, abandon a snapshot that is being written."""
         return self.space.has_whole_reserve
 
     def snapshot_point(self) -> tuple[int, int] | None:
-        """(index, term) of the present state; None where a snapshot of it is there already."""
+        """The (index, term) of the current state, or None if it already has a snapshot."""
         index = self.raft.applied_index
         if index <= self._snapshot_index:
             return None
@@ -649,13 +666,13 @@ class Member:
 
     @property
     def _snapshot_index(self) -> int:
-        """Of the newest snapshot: this member wrote it, or a peer sent it, and then the log begins after it."""
+        """The index of the newest snapshot, written here or received. The log begins right after a received one."""
         return max(self._last_snapshot_index, self._folder.journal.base_index)
 
     def encode_state(self) -> bytes:
-        """The present state as a snapshot's body, after a check of it. O(size), so not on the loop.
+        """Check the state's invariants, and encode it as a snapshot's body. O(size), so do not call it on the loop.
 
-        Raises StateDivergedError if it contradicts itself, as no log can have made it.
+        Raises StateDivergedError if an invariant is broken, since no log can produce such a state.
         """
         try:
             self.state.exchange.check(trust_closed=True)
@@ -670,22 +687,23 @@ class Member:
     def may_adopt(self, index: int) -> bool:
         """Whether a majority is known to have had this member's state at `index`.
 
-        Until then a snapshot of it is not offered to any peer, and the log that it covers stays: a member whose memory
-        is wrong must not make its state the truth.
+        Until then, a snapshot at `index` is not offered to peers, and the entries that it covers are kept. A member
+        with corrupted memory must not spread its state.
         """
         return self.agreed_index >= index
 
     def was_agreed(self, index: int) -> bool:
         """As `may_adopt`, for a member that stops. It stays true when peers stop before this member.
 
-        They need not have confirmed the first entry of a new leader: it has no commands, so the digest stays.
+        It is also true if the digest is unchanged since the agreed index. So the peers need not have confirmed a new
+        leader's first entry, which has no commands.
         """
         agreed_index, digest = max(self._highest_agreed_index, self.agreed_index), self.state.digest_at(index)
         return agreed_index >= index or (digest is not None and digest == self.state.digest_at(agreed_index))
 
     @property
     def agreed_index(self) -> int:
-        """Up to here, a majority had the same digests as this member. Only peers that are connected count."""
+        """The highest index at which a majority had this member's digest. Only connected peers count."""
         return self._digests.agreed_index(self.state.index, self.raft.voters)
 
     def snapshot_written(self, index: int) -> int:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a member puts into the log while it leads: commands, empty entries, the founding, and lists of voters."""
+"""Proposes a leader's log entries: commands, empty entries, a new cluster's first entries, and lists of voters."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ CONFIGURATION_ORIGIN: Final = "configuration"
 """The origin of the configured instruments, which no node submits."""
 
 WORK_PAUSE_S: Final = 0.01
-"""The pause after an entry, before the leader logs one only for unfinished work. It leaves room for orders."""
+"""The pause before the leader proposes an empty entry to continue unfinished work. It leaves room for orders."""
 
 _NS: Final = 1_000_000_000
 
 
 @dataclass(eq=False, repr=False)
 class Proposer:
-    """It proposes nothing unless the member leads, and the voters have space on their disks."""
+    """Proposes log entries, but only while the member leads and enough voters have disk space."""
 
     _node_id: str
     _raft: RaftNode
@@ -59,11 +59,11 @@ class Proposer:
 
     def __post_init__(self) -> None:
         self._founding_index = 0
-        """Of the entry with which this leader has founded the cluster, or has given it its id."""
+        """The index of the entry with which this leader founded the cluster, or gave it its id."""
         self._pause_after, self._pause_ends_at = 0, 0.0
         """The last entry that left work unfinished, and the end of its WORK_PAUSE_S."""
         self.next_voters = VoterStep()
-        """What this leader does next for the nodes that should vote, or waits for."""
+        """This leader's next change of the voters, or the reason why that change waits."""
 
     @property
     def due_at(self) -> float:
@@ -81,7 +81,7 @@ class Proposer:
         return expiry if archiving is None or (expiry is not None and expiry < archiving) else archiving
 
     def review(self, *, has_recovering: bool) -> None:
-        """Proposes what the nodes of the cluster need. Call it with each report."""
+        """Propose due changes of membership, and empty entries for recovering nodes. Call it with each report."""
         self._change_voters()
         self._help_recovering(has_recovering)
         if self.lacks_founders and self._may_propose:
@@ -94,7 +94,7 @@ class Proposer:
         return is_ready and self._space.may_propose(self._transport.connected, self._raft.voters)
 
     def order_submissions(self) -> None:
-        """Packs what waits into entries, and lets log time pass if something is to expire."""
+        """Pack pending submissions into entries and propose them. If only timed work is due, propose an empty entry."""
         if self._may_propose:
             if self._sequencer.begin(self._raft.term, self._replica.state.exchange.watermarks, self._intake.origin):
                 self._found_cluster()
@@ -104,7 +104,8 @@ class Proposer:
                 return
             exchange = self._replica.state.exchange
             self._sequencer.restart_if_due(exchange.watermarks, self._raft.in_flight)
-            # What comes while the disk is busy could not be committed any sooner: it waits, and shares few entries.
+            # Propose nothing while the disk is busy. Those commands could not be committed any sooner, and waiting
+            # packs them into fewer entries.
             while not self._folder.wal.is_writing and (
                 runs := self._sequencer.pack(self._intake, self._raft.in_flight)
             ):
@@ -113,12 +114,16 @@ class Proposer:
                 self._raft.propose(entry, entered_at)
             next_work = self._next_work
             if next_work is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_work) <= 0:
-                # Log time passes with the entries, and what is under way moves it by itself. In an applied state, all
-                # has expired up to log time. So one entry is enough, but for unfinished work: one follows each pause.
+                # Only entries advance log time, and one in flight does so anyway. Applying an entry expires all that is
+                # due, so one is enough. If work is left unfinished, another follows after each pause.
                 self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _wait_for_empty_entry_s(self, next_work: int) -> float:
-        """The first call after an entry starts its pause. That goes by `clock`, since log time can be far ahead."""
+        """Return the seconds until an empty entry is due for the work at log time `next_work`.
+
+        Unfinished work waits `WORK_PAUSE_S`, counted from the first call after an entry. That pause is measured on
+        `clock`, since log time can be far ahead.
+        """
         if next_work > self._replica.state.exchange.time:
             return (next_work - self._agreed_clock_ns()) / _NS
         if self._pause_after != self._replica.state.index:
@@ -126,10 +131,10 @@ class Proposer:
         return self._pause_ends_at - self._clock()
 
     def _found_cluster(self) -> None:
-        """The first leader of a new cluster does this before anything else gets into the log.
+        """Propose the configured founding commands, if the cluster has not executed any command yet.
 
-        Not through the intake, where orders may wait already. Should its entry be lost, the next leader finds the
-        state as empty as this one did; the dots are the same, so they are executed once.
+        They bypass the intake, where orders may already wait. If the entry is lost, the next leader finds the state
+        empty too, and proposes them again. Their dots are the same, so they are executed once.
         """
         self._founding_index = 0
         if self._replica.state.exchange.watermarks:
@@ -143,20 +148,23 @@ class Proposer:
 
     @property
     def is_founding(self) -> bool:
-        """Of a leader: the log lacks the first entries of the cluster, or its id."""
+        """Whether this leader has yet to apply the founding entry or the cluster id.
+
+        It orders no command until then.
+        """
         state = self._replica.state
         lacks_id = state.cluster_id is None or state.cluster_id != self._identity.cluster_id
         return state.index < self._founding_index or (lacks_id and state.exchange.feature_level >= ID_LEVEL)
 
     def _propose_cluster_id(self) -> None:
-        """A recovered cluster has its id already."""
+        """Propose the cluster id once the founding entry is applied. It is random, unless a recovery has set it."""
         if self._replica.state.index >= self._founding_index:
             cluster_id = self._identity.cluster_id or self._replica.state.cluster_id or new_cluster_id(self._random)
             self._founding_index = self._raft.propose_cluster_id(cluster_id)
 
     @property
     def lacks_founders(self) -> bool:
-        """The feature level was raised in a cluster whose log has no nodes yet."""
+        """Whether the configured nodes must still be added to the log: the feature level allows it, but it has none."""
         exchange = self._replica.state.exchange
         return bool(self._settings.founders) and exchange.feature_level > 1 and not exchange.nodes
 
@@ -168,21 +176,21 @@ class Proposer:
     def _help_recovering(self, has_recovering: bool) -> None:
         is_needed = self.next_voters.needs_entry or has_recovering
         if is_needed and self._may_propose and self._raft.in_flight == 0:
-            # An entry that is committed without a node's help is what lets it vote.
+            # A node gets its vote only after an entry was committed without its help, so provide one.
             self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _change_voters(self) -> None:
         """A leader brings the voters in line with the nodes in the log, one at a time (see membership.py)."""
         nodes = self._replica.state.exchange.nodes
         if nodes:
-            # Those that were removed too, until they have read it.
+            # Include removed nodes, so that they receive the entry that removes them.
             self._raft.electorate.observers = nodes
         self.next_voters = VoterStep()
         voters, wanted = self._raft.voters, {node.node_id for node in nodes.values() if node.is_voter}
         if not wanted or not self._may_propose or not self._raft.may_propose_voters:
             return
         if self._folder.journal.newest_list.voters is None and any(node not in voters for node in nodes):
-            # A node that joins need not know all founders.
+            # Log the current voters first: a node that joins may not know all founders.
             self._raft.propose_voters(voters)
             return
         self.next_voters = step = next_step(self._node_id, voters, wanted, self._raft.followers())

@@ -1,4 +1,4 @@
-"""What the latest entries led to, as bytes. A node leaves them beside the snapshot that it writes when it stops.
+"""Encodes the results of the latest entries. A node stores them beside the snapshot that it writes when it stops.
 
 After its start, the node does not execute these entries again. With their results, it can still serve subscribers
 that resume, instances that are behind, and clients that ask for a report.
@@ -22,7 +22,7 @@ from raftbook.vocabulary.records import Instrument
 VERSION: Final = 2
 """Raise it when the rows below change, or the bytes in an EntryResult. A node ignores results of another version."""
 _WITH_ENDED_SYMBOLS: Final = 1
-"""This version can be read too. The release that wrote it needs all symbols, so it must not read the later one."""
+"""An older version that is still readable. Its release needs the ended symbols too, so it must not read version 2."""
 
 
 class _TouchedRow(NamedTuple):
@@ -30,7 +30,7 @@ class _TouchedRow(NamedTuple):
     first_sequence: int
     last_sequence: int
     instrument: int
-    """Its place among the instruments. The feed tells one that was set again by its identity."""
+    """The instrument's position in the list. Rows share the object, since the feed detects an update by identity."""
     phase: int
     indication: Indication
     settlement_price: int | None
@@ -61,11 +61,11 @@ class _Stored(NamedTuple):
     tapes_from: int
     tapes: list[EntryTape]
     earlier_instruments: list[Instrument]
-    """They follow the instruments of the state."""
+    """The instruments that no live book has any more. Their positions continue after those of the state."""
 
 
 def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryResult]) -> bytes:
-    """`past` is that of the feed of `state`, and `reported` are the results whose reports are kept. O(their size)."""
+    """Encode the feed's recent `past` and the `reported` results, whose reports the node keeps. O(their size)."""
     places = {id(book.instrument): book.place for book in state.exchange.live_books.values()}
     earlier: list[Instrument] = []
 
@@ -93,7 +93,10 @@ def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryR
 
 
 def decode_recent(raw: bytes, state: StateMachine) -> FeedPast:
-    """Its `results` include those of the reports. Raises ValueError if the bytes were not written for `state`."""
+    """Decode the bytes of `encode_recent`. The returned `results` include those that were kept for reports.
+
+    Raises ValueError if the bytes were not written for `state`.
+    """
     if raw[:1] not in (bytes([VERSION]), bytes([_WITH_ENDED_SYMBOLS])):
         raise ValueError("another release has written them in another form")
     stored = msgspec.msgpack.decode(memoryview(raw)[1:], type=_Stored)  # Its DecodeError is a ValueError.

@@ -1,4 +1,4 @@
-"""What a feature level allows, and whether all nodes know it. Pure.
+"""Checks that the feature level allows a command, and that all nodes know a level before it is raised. Pure.
 
 A node that does not know the level would stop as soon as it is raised.
 """
@@ -15,7 +15,7 @@ from raftbook.vocabulary.commands import FIRST_LEVELS, Command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 BEFORE_LEVELS: Final = Release("", 1)
-"""Any release that does not tell its version."""
+"""Stands for any release from before feature levels. Those do not send their version."""
 
 
 def check_level(command: Command, feature_level: int) -> None:
@@ -29,7 +29,7 @@ def check_level(command: Command, feature_level: int) -> None:
 
 
 def why_not(level: int, nodes: Iterable[str], releases: Mapping[str, Release]) -> str | None:
-    """Which of `nodes` may not know `level`, and what to do; None if all of them know it."""
+    """Return an error message that names the `nodes` that may not know `level`, or None if all know it."""
     silent = [node for node in nodes if node not in releases]
     older = [
         f"{node} runs {releases[node].version or 'a release without feature levels'}"

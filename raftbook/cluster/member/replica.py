@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The replicated state on this node, as the ordered log feeds it."""
+"""Applies committed log entries and snapshots to this node's copy of the replicated state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftbook.vocabulary.types import NO_ORIGIN
 
 
 class ReplicaObserver(Protocol):
-    """Who is told what the log does to the state."""
+    """Gets a call for each change that the log makes to the state."""
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         """An entry has been applied; `watermarks` are the state's, the last executed sequence of each origin.
@@ -35,9 +35,9 @@ class ReplicaObserver(Protocol):
 
 
 class Replica:
-    """A StateReplica: executes entries, frees the intake of what is done, and tells the observer.
+    """A StateReplica: executes entries, removes their commands from the intake, and tells the observer.
 
-    Reports go out from here, so what they say is applied, hence committed, hence on the disks of a majority.
+    Clients' reports start here. So a reported command is applied, hence committed, hence on the disks of a majority.
     """
 
     def __init__(

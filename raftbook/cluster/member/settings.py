@@ -15,16 +15,21 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SNAPSHOT_ENTRIES: Final = 20_000
 REPLAY_BYTES: Final = 50_000_000
-"""About 750,000 orders. More slows a start after a kill. Less lowers the rate, since each snapshot takes time."""
+"""The log size to replay that triggers a snapshot: about 750,000 orders.
+
+A larger value slows a start after a kill. A smaller one lowers throughput, since each snapshot takes time.
+"""
 
 
 def replay_bytes(snapshot_entries: int) -> int:
-    """The size of the log that a start may execute again. An operator who raises `snapshot_entries` accepts more."""
+    """The log size that a restart may have to replay. It grows if the operator raises `snapshot_entries`."""
     return max(REPLAY_BYTES, REPLAY_BYTES * snapshot_entries // SNAPSHOT_ENTRIES)
 
 
 class MemberSettings(NamedTuple):
-    """`founding_commands`: what the first leader of a new cluster puts into the log before anything else, encoded.
+    """The settings of a member.
+
+    `founding_commands` are the encoded commands that the first leader of a new cluster logs before any other.
 
     `founders`: the commands that add the nodes of the configuration. They come before the founding commands, after the
     one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
@@ -39,10 +44,11 @@ class MemberSettings(NamedTuple):
     size are enough. Compaction keeps the last entries before a snapshot, within `retain_entries` and
     `retain_log_bytes`, for followers that were away briefly.
 
-    With less than `storage_margin_bytes` free on its disk a member is full (see free_space.py). It puts `zeros_bytes`
-    ahead of its log at a time (see lone_writes.py).
+    A member counts as full with less than `storage_margin_bytes` free on its disk (see free_space.py). It preallocates
+    its log in steps of `zeros_bytes` (see lone_writes.py).
 
-    `release` is what it runs. With a `cluster_id`, it belongs to that cluster, and never founds one.
+    `release` is the release that the member runs. With a `cluster_id`, it joins only that cluster, and never founds
+    one.
     """
 
     raft: RaftSettings = RaftSettings()

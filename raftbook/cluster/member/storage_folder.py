@@ -1,4 +1,4 @@
-"""A node's files, opened: what the last process left is the beginning of this one."""
+"""Opens a node's data folder, and recovers its log and its state from the files."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from raftbook.errors import LogConflictError, SnapshotError, StateDivergedError
 from raftbook.state_machine import StateMachine
 
 EVIDENCE_STATE_NAME: Final = "state-diverged.state"
-"""The state as the node had it in memory then, encoded as in a snapshot."""
+"""The file with a diverged node's state at the time it halted, encoded as in a snapshot."""
 
 
 class StorageFolder:
     """The write-ahead log, the snapshots and the state that they give, for one node.
 
-    `origin` names this start of the node. It is taken from the clock, so that it differs from that of any earlier
-    start, also when the folder was emptied in between: a repeated origin would have its submissions passed over.
+    `origin` names this start of the node. It comes from the clock, so it is new even if the folder was emptied since
+    the last start. The submissions of a repeated origin would be skipped as duplicates.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class StorageFolder:
 
         Raises:
             DataFolderError: it belongs to another node or cluster.
-            DamagedLogError, SnapshotError: what was once durable is wrong; the message names the way out.
+            DamagedLogError, SnapshotError: stored data is damaged; the message says how to recover.
             StateDivergedError: the node halted since its state was not the majority's, and was not rebuilt.
             LogConflictError: the only voter halted since it met another log, and no operator has decided since.
         """
@@ -82,7 +82,7 @@ class StorageFolder:
         assert self.state.index == info.index
         self.journal = Journal(self.wal, recovered, self.state.voters)
         if self.journal.term_at(info.index) != info.term:
-            # A crash came between an installed snapshot and the log's record of it.
+            # The node crashed after it installed a snapshot, but before the log recorded that.
             self.journal.reset(info.index, info.term, self.state.voters)
 
     @classmethod
@@ -93,18 +93,18 @@ class StorageFolder:
         return cls(disk, cluster, node_id, time.time_ns())
 
     def bind(self, binding: Binding) -> None:
-        """It goes to the disk with the next batch of the log."""
+        """Bind this folder to a cluster. The binding reaches the disk with the next batch of the log."""
         self.binding = binding
         self.wal.bind(encode_binding(binding))
 
     def begin_anew(self, cluster_id: str, voters: Voters) -> None:
-        """Make the whole log the beginning of another cluster, in which `voters` vote. For a node that does not run.
+        """Start a new cluster with these `voters`, which continues this folder's log. The node must not be running.
 
-        It is on the disk when this returns. If a crash keeps only a part, the old cluster keeps this node out.
+        The change is on disk when this returns. If a crash leaves only a part of it, the old cluster refuses this node.
         """
         journal, index = self.journal, self.journal.last_index + 1
         self.bind(successor_of(self.binding, cluster_id, index))
-        # In a term of its own, so that no lost disk holds another entry of this index and term.
+        # Use a new term, so that no lost disk holds another entry with this index and term.
         journal.record_vote(journal.term + 1, None)
         journal.add(encode_voters(voters), index, journal.term)
         journal.committed(index)
@@ -114,9 +114,9 @@ class StorageFolder:
         self.wal.mark_durable(batch)
 
     def keep_evidence(self, message: str, differences: Sequence[Difference], state: StateMachine) -> None:
-        """Write down that and how the state differs from the peers'. From then on the folder opens no more.
+        """Save the diverged state and its differences from the peers. After that, the folder cannot be opened.
 
-        StorageError: the disk refuses. O(size of the state).
+        Raises StorageError if a write fails. O(size of the state).
         """
         evidence = {
             "message": message,
@@ -128,11 +128,11 @@ class StorageFolder:
         self._keep(EVIDENCE_NAME, msgspec.json.format(msgspec.json.encode(evidence)) + b"\n")
 
     def keep_conflict(self, message: str) -> None:
-        """The folder opens no more until the file is deleted. StorageError: the disk refuses."""
+        """Record a log conflict in a file. The folder cannot be opened until it is deleted. Raises StorageError."""
         self._keep(CONFLICT_NAME, f"{message}\n".encode())
 
     def _keep(self, name: str, data: bytes) -> None:
-        discard(self.disk, name)  # Of an attempt that was cut short.
+        discard(self.disk, name)  # An interrupted attempt may have left the file.
         self.disk.create(name, may_use_reserve=True)
         self.disk.append(name, data, may_use_reserve=True)
         self.disk.sync(name)
