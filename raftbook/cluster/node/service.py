@@ -71,9 +71,9 @@ from raftbook.vocabulary.types import TradingStatus
 
 _log = get_logger()
 
-REPORTS_A_MEASUREMENT: Final = 4
+TICKS_PER_MEASUREMENT: Final = 4
 """The disk is measured at every fourth tick, and also after large writes."""
-REPORTS_UNTIL_ADDED: Final = 20
+STARTUP_TICKS: Final = 20
 """The ticks of a node's startup phase: 5 s. If it has no leader by then, it logs advice."""
 TRANSFER_S: Final = 2.0
 """The time that a stopping node waits for its leadership transfer. It still serves clients meanwhile."""
@@ -119,8 +119,8 @@ class NodeService:
         self._started_at = float("inf")
         self._find_leader_s = FIND_LEADER_S + (0.0 if folder.is_voter else settings.raft.founding_wait_s)
         self._has_joined = False
-        self._reporting: asyncio.TimerHandle | None = None
-        self._reports = 0
+        self._tick_timer: asyncio.TimerHandle | None = None
+        self._ticks = 0
         self.transport = transport = new_transport(self)
         kept_nodes = KeptNodes.read(folder.disk)
         self._member = member = Member(
@@ -170,7 +170,7 @@ class NodeService:
         self._history_supply = HistorySupply(
             self.history, transport, lambda: self.cluster.nodes.peers, lambda: member.state, clock, self._log_replay
         )
-        self._beside_the_log: Mapping[type, Callable[..., None]] = {
+        self._message_handlers: Mapping[type, Callable[..., None]] = {
             HistoryRequest: self._history_supply.requested,
             HistoryPage: self._history_supply.answered,
             SigningRequest: self.peer_signatures.requested,
@@ -205,7 +205,7 @@ class NodeService:
         self._started_at = self.clock()
         self.history.start(self._history_supply.missing)
         self.loop.step()
-        self._report()
+        self._tick()
 
     async def shut_down(
         self, close_doors: Callable[[], Awaitable[None]], *, snapshot_s: float, is_urgent: Callable[[], bool]
@@ -262,8 +262,8 @@ class NodeService:
     async def stop(self) -> None:
         """Stop the timers and child processes, and write all pending data. The transport keeps running."""
         self.loop.stop()
-        if self._reporting is not None:
-            self._reporting.cancel()
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
         self.peer_signatures.stop()
         await self._log_replay.stop()
         await self.history.stop()
@@ -474,7 +474,7 @@ class NodeService:
 
     def on_message(self, peer: str, message: Message) -> None:
         """Pass a peer's message to the part that handles it. Raises ProtocolError if the connection must be closed."""
-        take = self._beside_the_log.get(type(message))
+        take = self._message_handlers.get(type(message))
         if take is not None:
             take(peer, message)
             return
@@ -495,20 +495,20 @@ class NodeService:
 
     def _on_step(self) -> None:
         self._leadership_log.observe(self._member.raft)
-        if self._reports < REPORTS_UNTIL_ADDED:
+        if self._ticks < STARTUP_TICKS:
             self._tell_key()  # Do not wait for the next tick: a new node should sign as soon as it is ready.
 
-    def _report(self) -> None:
+    def _tick(self) -> None:
         """Run the periodic jobs every `REPORT_S`: status to peers, disk check, peer addresses, history, snapshots."""
-        self._reporting = self.loop.timers.later(REPORT_S, self._report)
-        self._reports += 1
-        if self._reports % REPORTS_A_MEASUREMENT == 0:
+        self._tick_timer = self.loop.timers.later(REPORT_S, self._tick)
+        self._ticks += 1
+        if self._ticks % TICKS_PER_MEASUREMENT == 0:
             self.loop.writer.measure()
         self._review_freshness()
         self._history_supply.review()
         self._handover_keeper.review()
         self.cluster.connect_to_peers()
-        if self._reports == REPORTS_UNTIL_ADDED:
+        if self._ticks == STARTUP_TICKS:
             self.cluster.warn_if_alone()
         self._own_record.tell_addresses()
         self._tell_key()

@@ -397,7 +397,7 @@ async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, mo
     await alone.submissions.submit([ORDER], wait_s=5.0)
     await alone.stop()
     StorageFolder(FileDisk(tmp_path, "os"), "test", "n1", 2).begin_anew("a" * 32, ("n1", "n2"))
-    monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
+    monkeypatch.setattr(service_module, "STARTUP_TICKS", 1)
     with capture_logs() as logs:
         service, _peers, failures = make_service(tmp_path, 2)
         service.start()
@@ -410,7 +410,7 @@ async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, mo
 
 @pytest.mark.interpreted
 async def test_a_node_that_nobody_has_added_says_how(tmp_path, monkeypatch):
-    monkeypatch.setattr(service_module, "REPORTS_UNTIL_ADDED", 1)
+    monkeypatch.setattr(service_module, "STARTUP_TICKS", 1)
     with capture_logs() as logs:
         service, peers, failures = make_service(tmp_path, 2, joins=True)
         service.start()
