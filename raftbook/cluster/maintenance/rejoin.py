@@ -57,7 +57,7 @@ class Rejoin:
         if status.base_index > self.applied_index:
             # This snapshot must be the leader's, since the node's own never go past its applied index.
             self._tell(f"received a snapshot of entry {status.base_index} from leader {status.leader}")
-        self.phase, sentence = self._stands(status, leader_commit_index)
+        self.phase, sentence = self._phase_of(status, leader_commit_index)
         self.applied_index = status.applied_index
         is_helped = self.phase in (RejoinPhase.CATCHING_UP, RejoinPhase.CAUGHT_UP)
         if self._helped_at is None or is_helped:
@@ -67,7 +67,7 @@ class Rejoin:
             self._tell(sentence)
         return self.is_done or now - self._helped_at >= self._timeout_s
 
-    def _stands(self, status: NodeStatus, leader_commit_index: int | None) -> tuple[RejoinPhase, str]:
+    def _phase_of(self, status: NodeStatus, leader_commit_index: int | None) -> tuple[RejoinPhase, str]:
         index, peer_count = status.applied_index, len(status.connected_peers)
         if status.role != "learner" and status.ready:
             vote = "" if status.role == "observer" else "; the node has its vote again"

@@ -99,13 +99,13 @@ def restore_for_practice(backup: Backup, config: Config, node_id: str) -> Restor
     _check_node(backup, config, node_id, None)
     _check_folder(backup, folder)
     restored = Restored(new_cluster_id(SystemRandom()), (node_id,))
-    entry = _leave_alone(backup, node) if backup.members else None
+    entry = _remove_other_nodes(backup, node) if backup.members else None
     # It does not continue the cluster of the backup, so it forgets that id.
     _write(backup._replace(binding=None), folder, node_id, restored, entry=entry)
     return restored
 
 
-def _leave_alone(backup: Backup, node: NodeConfig) -> bytes:
+def _remove_other_nodes(backup: Backup, node: NodeConfig) -> bytes:
     """Makes an entry that removes all nodes except `node`, applies it to `backup.state`, and returns it."""
     state = backup.state
     others = sorted((other for other in backup.members.values() if other.node_id != node.id), key=lambda n: n.is_voter)

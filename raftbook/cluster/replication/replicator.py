@@ -86,13 +86,13 @@ class Replicator:
         """The peers that get only heartbeats. The set outlasts the term."""
         self.term = 0
         """The term for which `lead` was called last."""
-        self._newest: tuple[tuple[int, int, int], AppendEntries, int] | None = None
+        self._cached_append: tuple[tuple[int, int, int], AppendEntries, int] | None = None
         """A cache of the last append: its key (first index, commit index, end index), the message, and its size."""
 
     def lead(self, term: int, peers: tuple[str, ...], next_index: int) -> None:
         """Starts a term as leader, with fresh progress for `peers`, the connected followers."""
         self.term = term
-        self._newest = None
+        self._cached_append = None
         self._progress = {peer: Progress(next_index) for peer in peers}
 
     def progress(self, peer: str) -> Progress:
@@ -170,14 +170,14 @@ class Replicator:
         """
         # The cached append stays valid, since a leader's log only grows.
         place = (index, commit_index, end_index)
-        if self._newest is None or self._newest[0] != place:
+        if self._cached_append is None or self._cached_append[0] != place:
             entries = self._journal.batch_from(index, end_index, self._settings.append_limit_bytes)
             previous_term = self._journal.term_at(index - 1)
             assert previous_term is not None
             body = tuple([(entry.term, entry.command) for entry in entries])
             append = AppendEntries(self.term, index - 1, previous_term, commit_index, body)
-            self._newest = (place, append, sum([len(entry.command) for entry in entries]))
-        return self._newest[1:]
+            self._cached_append = (place, append, sum([len(entry.command) for entry in entries]))
+        return self._cached_append[1:]
 
     def answered(self, peer: str, reply: AppendReply) -> bool:
         """Updates a follower's progress from its reply. Returns True if there is something to send to it now.

@@ -51,12 +51,12 @@ class Entrance:
             for door in doors
         ]
         counts.expect(route for door in doors for route in door.routes)
-        self._app = ForwardedClients(RequestLog(self._lead, counts), trusted_proxies)
+        self._app = ForwardedClients(RequestLog(self._dispatch, counts), trusted_proxies)
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         return self._app(scope, receive, send)
 
-    def _lead(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+    def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path = f"{scope['path']}/"
         for paths, app in self._ways:
             if path.startswith(paths):

@@ -90,9 +90,9 @@ class NodeHttpProtocol(ClientConnection):
         self._idle_timeout_s = self.limits.header_timeout_s
         """The timeout for the next request: `header_timeout_s` at first, and `keep_alive_timeout_s` afterwards."""
         self._header_bytes = 0
-        self._untold_bytes = 0
+        self._unparsed_bytes = 0
         """Bytes since the last callback of the parser: the beginning of a field, or garbage."""
-        self._is_told = False
+        self._has_parsed = False
         self._is_paused = False
         self._refusal: ProblemError | None = None
         self._is_over = False
@@ -111,7 +111,7 @@ class NodeHttpProtocol(ClientConnection):
         if self._is_over:
             return
         self.active_at = self.loop.time()
-        self._is_told = False
+        self._has_parsed = False
         try:
             self._parse(data)
         except Exception as error:  # noqa: BLE001 (no bytes of a client may raise what reaches the loop and halts the node)
@@ -120,8 +120,8 @@ class NodeHttpProtocol(ClientConnection):
             self.transport.abort()
             return
         # The parser buffers an incomplete header without a callback, so limit those bytes here.
-        self._untold_bytes = 0 if self._is_told else self._untold_bytes + len(data)
-        if self._untold_bytes > self.limits.max_header_bytes and not self._is_over:
+        self._unparsed_bytes = 0 if self._has_parsed else self._unparsed_bytes + len(data)
+        if self._unparsed_bytes > self.limits.max_header_bytes and not self._is_over:
             self._end(self._header_too_large())
 
     def eof_received(self) -> bool:
@@ -210,7 +210,7 @@ class NodeHttpProtocol(ClientConnection):
         self._header_bytes = 0
 
     def on_body(self, body: bytes) -> None:
-        self._is_told = True
+        self._has_parsed = True
         if self._incoming is None:
             return
         fault = self.bodies.take(len(body))
@@ -349,10 +349,10 @@ class NodeHttpProtocol(ClientConnection):
     def _expect(self, expected: Expected) -> None:
         self._expected = expected
         self._expected_since = self.active_at
-        self._is_told = True
+        self._has_parsed = True
 
     def _count_header(self, size_bytes: int) -> None:
-        self._is_told = True
+        self._has_parsed = True
         self._header_bytes += size_bytes
         if self._header_bytes > self.limits.max_header_bytes:
             self._refusal = self._header_too_large()

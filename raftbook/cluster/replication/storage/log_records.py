@@ -221,7 +221,7 @@ class LogState:
             if term != self.last_term:
                 self.term_starts.append(TermStart(index, term))
             self.last_index = index
-            self._reach(term)
+            self._raise_term(term)
         elif kind is RecordKind.TRUNCATE:
             while self.term_starts and self.term_starts[-1].first_index >= index:
                 self.term_starts.pop()
@@ -237,12 +237,12 @@ class LogState:
         elif kind is RecordKind.RESET:
             self.base_index, self.base_term, self.last_index, self.term_starts = index, term, index, []
             self.commit_index = min(self.commit_index, index)
-            self._reach(term)
+            self._raise_term(term)
         elif kind is RecordKind.MARK:
             self.commit_index = max(self.commit_index, min(index, self.last_index))
             self.binding = body or self.binding
 
-    def _reach(self, term: int) -> None:
+    def _raise_term(self, term: int) -> None:
         """Raises the current term to that of an entry or a snapshot, even if no VOTE record has announced it."""
         if term > self.term:
             self.term, self.voted_for = term, None
