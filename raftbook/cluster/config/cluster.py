@@ -207,7 +207,7 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
 
 
 class HistoryConfig(Struct, frozen=True, kw_only=True):
-    """How much of the past each node keeps: trades, ended orders, transfers and candles.
+    """Limits on the history that each node keeps: trades, ended orders, transfers and candles.
 
     Beyond either limit, the oldest is removed. A trade and the orders that it ends take about 150 bytes.
     """
@@ -375,7 +375,7 @@ class Config(Struct, frozen=True, kw_only=True):
     passed when the cluster is founded, the instruments end at once.
     """
     deposits: tuple[Deposit, ...] = ()
-    """What accounts have when the cluster is new. To deposit more later, use `raftbook deposit`."""
+    """The opening balances of accounts in a new cluster. To deposit more later, use `raftbook deposit`."""
     keys: tuple[CreateKey, ...] = ()
     """The API keys of a new cluster. To add one later, use `raftbook account create`.
 

@@ -20,7 +20,7 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 STOP_SNAPSHOT_LOG_BYTES: Final = 8 * 1024 * 1024
-"""The growth of the log from which a stopping node writes a snapshot. A start replays this much in about half a second,
+"""The least log growth for which a stopping node writes a snapshot. A start replays this much in about half a second,
 so for less, a snapshot would only delay the stop.
 """
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256

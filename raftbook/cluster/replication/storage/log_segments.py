@@ -40,6 +40,8 @@ class RecoveredLog:
 
     `base_index`, `base_term`: the last entry that a snapshot covers, 0 and 0 in a new log. `entries` are (index,
     term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is no voter.
+
+    The node knew that the log is committed up to `commit_index`. `binding` is empty if it knew no id of its cluster.
     """
 
     term: int
