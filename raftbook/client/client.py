@@ -39,6 +39,7 @@ from raftbook.client.tables import BookTable, Table, documents_of
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
+from raftbook.client.transport.health import leaving_if_failed
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
@@ -46,7 +47,14 @@ from raftbook.client.transport.nodes import Nodes, another_may_serve, checked_ur
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
-from raftbook.errors import ConfigError, NoQuorumError, ProblemError, UnreachableError
+from raftbook.errors import (
+    ConfigError,
+    NoQuorumError,
+    OutcomeUnknownError,
+    ProblemError,
+    RaftbookError,
+    UnreachableError,
+)
 from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.security.tls import client_context
@@ -331,7 +339,8 @@ class RaftbookClient:
         node is busy, the client tries again for up to `busy_timeout_s`, by default `timeout_s`.
 
         Later commands of this client do not overtake pending ones. At another URL, they wait until the pending ones are
-        executed or past their time limit. If that takes too long, they are not sent, and the error is `busy`.
+        executed or past their time limit, but for at most 10 seconds in which that node has a majority. A command whose
+        own wait ends sooner is not sent, and the error is `busy`.
 
         Raises:
             OutcomeUnknownError: the answer was lost.
@@ -386,6 +395,10 @@ class RaftbookClient:
                     reported(report)
                     self._nodes.heard(report["log_index"] or 0)
                     yield position, report
+        except RaftbookError as error:
+            if isinstance(error, OutcomeUnknownError) or another_may_serve(error):
+                self._nodes.move_on(node.url)
+            raise
         finally:
             await reports.aclose()
 
@@ -1319,7 +1332,10 @@ class RaftbookClient:
         `wait_s` is the time that the request itself asks the node to wait.
         """
         await self._learn_cluster()
-        return await self._ask(path, dict(parameters or {}), wait_s)
+        if not wait_s:
+            return await self._ask(path, dict(parameters or {}))
+        async with leaving_if_failed(self._http, self._nodes):
+            return await self._ask(path, dict(parameters or {}), wait_s)
 
     async def _read(self, path: str, read: ReadOptions, /, **parameters: str | None) -> Answer:
         freshness, asked = _freshness(read), given(**parameters)

@@ -1,18 +1,31 @@
 """Keeps a client from overtaking its own pending commands when it moves to another node.
 
 A node executes the commands of a client in order, but two nodes know no order between theirs. So before the client
-sends a command to another node, it waits there until its pending commands are executed. If they were lost with their
-node, it waits until their time limit has passed.
+sends a command to another node, it waits there until its pending commands are executed. They may have been lost with
+their node. So the wait ends at their time limit, or after LONGEST_HOLD_S in which the new node had a majority.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import NamedTuple
+import logging
+from typing import Final, NamedTuple
 
 from raftbook.client.tables import documents_of
+from raftbook.client.transport.health import is_ready
 from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange, LostAnswerError
 from raftbook.errors import BusyError, NotHeldError, ProblemError, UnreachableError
+
+LONGEST_HOLD_S: Final = 10.0
+"""A trader must be able to cancel, even if a lost command is valid for a day."""
+_STEP_S: Final = 1.0
+"""The interval at which a waiting client checks that its node has a majority."""
+_GOES_ON: Final = (
+    "pending commands up to number %d of %s may have been lost with %s, so the client no longer waits for them; they "
+    "can still run for %.0f s, also after later commands; check your open orders when that node is back"
+)
+
+_log = logging.getLogger("raftbook.client")
 
 
 class Pending(NamedTuple):
@@ -34,14 +47,21 @@ class PendingCommands:
     def __init__(self, http: HttpExchange, *, is_enabled: bool = True) -> None:
         self._http = http
         self._is_enabled = is_enabled
-        self._items: dict[Pending, None] = {}
-        """An ordered set. Threads may share it, so it is changed in place and read through copies."""
+        self._items: dict[Pending, float] = {}
+        """Each with the seconds for which it has held up others. Threads may share it, so read it through copies."""
+        self._ready_at: float | None = None
+        """The time of the last check, if the node had a majority then."""
+
+    @property
+    def has_majority(self) -> bool:
+        """Whether the node of the last wait had a majority. The client then has no reason to leave it."""
+        return self._ready_at is not None
 
     def add(self, pending: Pending) -> None:
         if self._is_enabled:
             now_ns = self._http.clock.now_ns()
             earlier = list(self._items)
-            self._items[pending] = None
+            self._items[pending], self._ready_at = 0.0, None
             for one in earlier:
                 if one != pending and (one.not_after < now_ns or pending.covers(one)):
                     self._items.pop(one, None)
@@ -57,14 +77,28 @@ class PendingCommands:
         while elsewhere := [one for one in list(self._items) if one.url != url]:
             pending = elsewhere[-1]
             valid_s = (pending.not_after - self._http.clock.now_ns()) / 1e9
-            if valid_s < 0 or await self._is_executed(url, pending, min(valid_s, deadline - clock())):
+            if valid_s >= 0:
+                self._count_hold(elsewhere, clock() if await is_ready(self._http, url) else None)
+            hold_s = LONGEST_HOLD_S - self._items.get(pending, LONGEST_HOLD_S)
+            if valid_s < 0 or await self._is_executed(url, pending, min(valid_s, hold_s, deadline - clock())):
                 self._items.pop(pending, None)
+            elif hold_s <= 0:
+                if self._items.pop(pending, None) is not None:
+                    _log.warning(_GOES_ON, pending.sequence, pending.origin, pending.url, valid_s)
             elif clock() >= deadline:
                 return False
         return True
 
+    def _count_hold(self, holding: list[Pending], ready_at: float | None) -> None:
+        """Adds the time between two checks that both found a majority."""
+        before, self._ready_at = self._ready_at, ready_at
+        if before is not None and ready_at is not None:
+            for one in holding:
+                if (held_s := self._items.get(one)) is not None:
+                    self._items[one] = held_s + ready_at - before
+
     async def _is_executed(self, url: str, pending: Pending, wait_s: float) -> bool:
-        wait_s = min(max(wait_s, 0.01), FAILOVER_TIMEOUT_S)
+        wait_s = min(max(wait_s, 0.01), _STEP_S)
         path = f"/v1/submissions/{pending.origin}/{pending.sequence}"
         parameters = {"count": "1", "wait_s": f"{wait_s:.3f}"}
         timeout_s = wait_s + FAILOVER_TIMEOUT_S

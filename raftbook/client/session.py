@@ -25,6 +25,7 @@ from raftbook.client.pending import PendingCommands
 from raftbook.client.submitting import (
     ANSWER_S,
     ATTEMPT_WAIT_S,
+    MAX_WAIT_S,
     Delivery,
     fetch_earlier_copies,
     is_definite,
@@ -32,6 +33,7 @@ from raftbook.client.submitting import (
     with_not_after,
 )
 from raftbook.client.transport.binary import order_bytes
+from raftbook.client.transport.health import SUSPECT_S, another_ready_node
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import asked_pause_s, is_wrong_cluster, may_serve_later
 from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams, pause
@@ -46,7 +48,6 @@ MAX_OUTSTANDING: Final = 500
 """The number of commands without an answer. Nodes accept up to 1,000 for each connection."""
 LEAVE_S: Final = 1.0
 """How long to wait for the last answers of a node that is shutting down."""
-MAX_WAIT_S: Final = 60.0
 _WATCH_STEP_S: Final = 0.25
 _EXPIRY_STEP_S: Final = 0.01
 """Each search for overdue commands looks at all commands. So two searches are at least this far apart."""
@@ -131,6 +132,11 @@ class Session:
         self._has_room.set()
         self._line: Line[_Command]
         """The current line, or the last one."""
+        self._is_owed = False
+        """Whether the node has given no definite answer since a command was sent."""
+        self._answer_count = 0
+        self._stalled_at: int | None = None
+        """The `_answer_count` at which the node executed nothing, while another node was ready."""
         self._problem = "it is not open"
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
@@ -310,7 +316,7 @@ class Session:
 
     async def _converse(self, line: Line[_Command]) -> None:
         """Sends and receives until the connection breaks or the session leaves the node."""
-        self.url = line.connection.url
+        self.url, self._is_owed, self._stalled_at = line.connection.url, False, None
         sending, receiving = asyncio.create_task(self._send(line)), asyncio.create_task(line.read())
         tasks = sending, receiving, asyncio.create_task(self._watch(line))
         try:
@@ -331,18 +337,30 @@ class Session:
     async def _watch(self, line: Line[_Command]) -> None:
         """Leaves a node that hangs, while its commands are still valid. Pings would notice it too late.
 
-        It stays if leaving would cancel orders or put a command in doubt. It counts its own steps, since the program
-        may have blocked the loop.
+        It stays while no other node is ready, or if leaving would cancel orders or put a command in doubt. It counts
+        its own steps, since the program may have blocked the loop.
         """
-        oldest, silent_s = None, 0.0
-        while len(self._streams.nodes) > 1 and self._cancel_on_disconnect is None:
+        while True:
+            count = self._answer_count
+            if await self._is_silent_for(SUSPECT_S, count):
+                await another_ready_node(self._streams.http, self._streams.nodes, line.connection.url)
+                self._stalled_at = count
+                is_late = await self._is_silent_for(ATTEMPT_WAIT_S + ANSWER_S - SUSPECT_S, count)
+                is_safe = all(may_be_repeated(command.document) for command in line.waiting.values())
+                if is_late and is_safe and line.waiting and self._cancel_on_disconnect is None:
+                    self._abort()
+
+    async def _is_silent_for(self, seconds: float, count: int) -> bool:
+        for _ in range(round(seconds / _WATCH_STEP_S)):
             await asyncio.sleep(_WATCH_STEP_S)
-            before, oldest = oldest, next(iter(line.waiting), None)
-            silent_s = silent_s + _WATCH_STEP_S if oldest is not None and oldest == before else 0.0
-            is_late = silent_s >= ATTEMPT_WAIT_S + ANSWER_S
-            if is_late and all(may_be_repeated(command.document) for command in line.waiting.values()):
-                line.connection.abort()
-                return
+            if count != self._answer_count or not (self._is_owed or self._line.waiting):
+                return False
+        return True
+
+    def _abort(self) -> None:
+        self._streams.nodes.move_on(self._line.connection.url)
+        self._line.leave(f"{self.url} did not execute a command in time")
+        self._line.connection.abort()
 
     async def _send(self, line: Line[_Command]) -> None:
         """It first waits for the commands that the client has left at other nodes, and leaves one that cannot tell."""
@@ -365,15 +383,26 @@ class Session:
         """The node gets less time for a command that may be sent to another one."""
         clock, is_binary = asyncio.get_running_loop().time, line.connection.is_binary
         while self._unsent and not line.left.done():
+            if self._stalled_at == self._answer_count:  # No more commands are put in doubt at this node.
+                if not line.waiting:
+                    self._abort()
+                return
             command = self._unsent.popleft()
             if not command.future.done():
                 document = command.document
-                wait_s = min(ATTEMPT_WAIT_S if may_be_repeated(document) else MAX_WAIT_S, command.deadline - clock())
+                may_move = may_be_repeated(document) and not self._streams.nodes.is_instance
+                self._is_owed = True
+                wait_s = min(ATTEMPT_WAIT_S if may_move else MAX_WAIT_S, command.deadline - clock())
                 yield command.number, command, max(0.0, wait_s), (is_binary and order_bytes(document)) or document
 
     # ---------------------------------------------------------------- answers
 
     def _answered(self, command: _Command, outcome: Report | RaftbookError) -> None:
+        if not isinstance(outcome, dict) or is_definite(outcome):
+            self._is_owed = False
+            self._answer_count += 1
+            if self._unsent:
+                self._has_work.set()
         if not isinstance(outcome, dict):
             command.delivery.in_flight = (0,)
             may_go_on = command.delivery.failed(outcome) and not is_wrong_cluster(outcome)
@@ -443,6 +472,8 @@ class Session:
         if self._is_in_doubt(command):
             self._doubt()
             command.delivery.lost([0])
+            if self._stalled_at == self._answer_count and not self._line.left.done():
+                self._abort()  # The next command must not meet this node again.
         if (failure := command.delivery.failure(error)) is None:
             command.future.set_result(command.delivery.reports()[0])
         else:

@@ -37,6 +37,7 @@ from raftbook.client.order_lines import OrderLines
 from raftbook.client.pending import Pending, PendingCommands, would_overtake
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
+from raftbook.client.transport.health import leaving_if_failed
 from raftbook.client.transport.http import (
     HttpExchange,
     LostAnswerError,
@@ -57,6 +58,8 @@ if TYPE_CHECKING:
 
 ATTEMPT_WAIT_S: Final = 2.0
 """How long a node may take to execute a command before the client tries another. Electing a leader takes less."""
+MAX_WAIT_S: Final = 60.0
+"""The longest wait that a request may ask for."""
 ANSWER_S: Final = 1.5
 """How much longer than that an answer may take before it counts as lost."""
 FIRST_COPIES_S: Final = 1.0
@@ -102,7 +105,8 @@ class Submitting:
                 if not await self._pending.wait_at(url, busy_timeout_s):
                     raise would_overtake()  # noqa: TRY301 (as if the node had refused)
                 is_sending = True
-                reports = await self._post(url, documents, wait_s, busy_timeout_s, self._timeout_s)
+                async with leaving_if_failed(self._http, self._nodes):
+                    reports = await self._post(url, documents, wait_s, busy_timeout_s, self._timeout_s)
                 self._note_pending(url, documents, reports)
             except BaseException as error:
                 if is_sending and leaves_doubt(error):
@@ -154,10 +158,14 @@ class Submitting:
         has_answer = False  # If one node answers, the error does not blame another that is down.
         while delivery.undecided:
             url = self._nodes.current
+            is_to_blame = True
             left_s = max(0.0, deadline - clock())
             try:
-                if not await self._attempt(url, delivery, documents, min(ATTEMPT_WAIT_S, left_s)):
+                is_following = bool(delivery.to_follow(with_repeatable=False))
+                attempt_s = min(MAX_WAIT_S if self._nodes.is_instance else ATTEMPT_WAIT_S, left_s)
+                if not await self._attempt(url, delivery, documents, attempt_s):
                     break
+                is_to_blame = not is_following and not (self._pending.hold_up(url) and self._pending.has_majority)
                 refusals.clear()
                 cause, has_answer = late, True
             except BaseException as error:
@@ -169,7 +177,8 @@ class Submitting:
                     cause = str(error)
             if not delivery.undecided:
                 break
-            self._nodes.move_on(url)
+            if is_to_blame:
+                self._nodes.move_on(url)
             if len(refusals) >= len(self._nodes):
                 failure = failure_of_all(refusals[-len(self._nodes) :])
                 if not delivery.is_in_doubt or is_wrong_cluster(failure):
@@ -212,8 +221,10 @@ class Submitting:
         path = f"/v1/submissions/{pending['origin']}/{pending['origin_sequence']}"
         parameters = {"count": "1", "wait_s": f"{wait_s:.3f}"}
         try:
-            answer = await self._http.request(url, "GET", path, parameters, timeout_s=wait_s + ANSWER_S)
+            async with leaving_if_failed(self._http, self._nodes):
+                answer = await self._http.request(url, "GET", path, parameters, timeout_s=wait_s + ANSWER_S)
         except (UnreachableError, LostAnswerError, ProblemError):
+            self._nodes.move_on(url)
             delivery.lost_sight()
             await asyncio.sleep(ROUND_PAUSE_S)
             return

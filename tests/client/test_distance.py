@@ -87,19 +87,31 @@ async def test_it_does_not_overtake_a_pending_order_at_another_node(leader, foll
     assert leader.state.exchange.order_by_client_id("alice", "a1").status.label == "canceled"
 
 
-async def test_a_lost_order_holds_the_client_until_its_time_limit(leader, follower, client):
+async def test_a_lost_order_holds_the_client_for_ten_seconds_and_then_it_warns(leader, follower, client, caplog):
     leader.disconnect("n2")
-    await client.submit_once([new("lost", valid_for_s=60)])
+    await client.submit_once([new("lost", valid_for_s=3600)])
     follower.draining = True
+    clock = asyncio.get_running_loop().time
+    began_at = clock()
 
-    for send in (client.submit_many, client.submit_once):
+    for sending in (client.submit_many([new("held")]), client.submit_once([new("held")], busy_timeout_s=1)):
         with pytest.raises(ProblemError, match="nothing was sent"):
-            await send([new("held")])
+            await sending
     await client.at(leader.config.url("n1")).submit(new("urgent"))
-    leader.pass_time(70 * 10**9)
-    await client.submit_once([new("later")], wait_s=1)
+    await client.submit(new("later"))
 
+    assert 10 < clock() - began_at < 11
+    assert caplog.text.count("can still run") == 1
     assert [one.client_order_id for one in leader.state.exchange.orders()] == ["urgent", "later"]
+
+
+async def test_time_without_a_majority_does_not_count_towards_that_wait(leader, follower, client):
+    for node in leader.cluster_nodes.values():
+        node.lose_majority()
+    await client.submit_once([new("a1", valid_for_s=3600)])
+    follower.draining = True
+    with pytest.raises(ProblemError, match="nothing was sent"):
+        await client.submit_once([CANCEL_ALL], busy_timeout_s=40)
 
 
 async def test_the_wait_for_a_lost_order_does_not_use_up_the_default_time_limit(leader, follower, client):

@@ -9,6 +9,7 @@ import pytest
 from raftbook.client import feed as feed_module
 from raftbook.client.feed import Feed
 from raftbook.client.session import Session
+from raftbook.client.transport import health
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
@@ -105,14 +106,15 @@ async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
     ("op", "nodes", "account", "leaves"),
     [("new", 2, None, True), ("replace", 2, None, False), ("new", 1, None, False), ("new", 2, "alice", False)],
 )
-async def test_a_session_leaves_a_hanging_node_in_time_if_that_does_no_harm(op, nodes, account, leaves):
+async def test_a_session_leaves_a_hanging_node_in_time_if_that_does_no_harm(op, nodes, account, leaves, monkeypatch):
+    monkeypatch.setattr(health, "is_ready", lambda *_: asyncio.sleep(0, True))
     streams = ScriptedStreams(first := Connection(), second := Connection())
     streams.nodes = Nodes(["http://n1", "http://n2"][:nodes])
     async with Session(streams, cancel_on_disconnect=account) as session:
         answer = session.send({"op": op, "client_order_id": "a"})
-        await asyncio.sleep(3.4)
+        await asyncio.sleep(3.2)
         assert not second.sent
-        await asyncio.sleep(0.6)
+        await asyncio.sleep(0.8)
         assert len(second.sent) == leaves
         (second if leaves else first).incoming.put_nowait(report(1))
         assert (await answer)["status"] == "accepted"

@@ -60,6 +60,7 @@ class Listener(_End):
         self._waiting: deque[_End] = deque()
         self._ends: weakref.WeakSet[_End] = weakref.WeakSet()
         self._refuses = False
+        self._paused: list[asyncio.Transport] | None = None
 
     def listen(self, _backlog=0) -> None:
         pass
@@ -82,7 +83,8 @@ class Listener(_End):
         far.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2)
         self._waiting.append(_End(far, self._address, address))
         self._ends.add(self._waiting[-1])
-        self._bell.send(b"!")
+        if self._paused is None:
+            self._bell.send(b"!")
         return _End(near, address, self._address)
 
     def cut(self, *, refuse: bool) -> None:
@@ -93,8 +95,20 @@ class Listener(_End):
             with contextlib.suppress(OSError):  # It is closed already.
                 end.shutdown(socket.SHUT_RDWR)
 
+    def hang(self) -> None:
+        """Like a frozen process, its server reads nothing and accepts no connection until `heal`."""
+        transports = asyncio.get_running_loop()._transports
+        self._paused = [transports[end.fileno()] for end in self._ends if end.fileno() in transports]
+        for transport in self._paused:
+            transport.pause_reading()
+
     def heal(self) -> None:
         self._refuses = False
+        if self._paused is not None:
+            self._bell.send(b"!" * len(self._waiting))
+            for transport in self._paused:
+                transport.resume_reading()
+            self._paused = None
 
 
 def _refusal() -> OSError:

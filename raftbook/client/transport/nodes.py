@@ -32,6 +32,8 @@ class Nodes:
         self._current = 0
         self._is_fixed = self.are_known = are_all
         """`are_known` is false at first and after a failure. The client then asks which nodes the cluster has."""
+        self.is_instance = False
+        """Whether the only URL leads to a participant's instance, which changes nodes in the client's place."""
         self.log_index = 0
         """The highest in any answer."""
         self.stale_since: int | None = None
@@ -53,8 +55,9 @@ class Nodes:
         """Every node once, starting with the current one."""
         return self._urls[self._current :] + self._urls[: self._current]
 
-    def learn(self, urls: Iterable[str]) -> None:
+    def learn(self, urls: Sequence[str]) -> None:
         """Takes the nodes that the cluster has now. The URLs of the user stay, since they may lead to a proxy."""
+        self.is_instance = not urls and len(self._urls) == 1
         if not self._is_fixed:
             current = self.current
             known = list(dict.fromkeys((*self._given, *urls, current)))
@@ -64,13 +67,13 @@ class Nodes:
     def heard(self, log_index: int) -> None:
         self.log_index = max(self.log_index, log_index)
 
-    def move_on(self, failed: str) -> None:
-        """Moves from `failed` to the next node. Does nothing if the client has already moved on.
+    def move_on(self, failed: str, *, to: str | None = None) -> None:
+        """Moves from `failed` to the node `to`, or to the next one. Does nothing if the client has already moved on.
 
         So if a node's failure breaks several connections, only the first of them moves on.
         """
         if failed == self.current:
-            self._current = (self._current + 1) % len(self._urls)
+            self._current = self._urls.index(to) if to in self._urls else (self._current + 1) % len(self._urls)
             self.are_known = self._is_fixed
 
 
