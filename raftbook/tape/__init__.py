@@ -2,7 +2,7 @@
 
 The engine writes the tape of each entry. Rules 55 to 57 of engine/SEMANTICS.md have its bytes.
 
-    records.py   what the tape says, and the books with which a reader begins
+    records.py   the records of the tape, and the snapshot of the books from which a reader starts
     blocks.py    the hashes over the tape, and their tree
-    mirror.py    books that follow the tape with the real engine, and so check it
+    mirror.py    checks the tape by replaying it with the real engine
 """

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The hashes over the tape. Each second of it is a block, and the blocks are the leaves of an RFC 6962 tree."""
+"""Hashes the tape. Each second of it is a block, and the blocks are the leaves of an RFC 6962 Merkle tree."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS
 
 HASH_BYTES: Final = 32
 HASHES_KEPT: Final = 262_144
-"""How many of the latest hashes a node keeps. They take 8 MiB, and cover at least three days."""
+"""The number of recent block hashes that a node keeps. They take 8 MiB, and cover at least three days."""
 TREES_KEPT: Final = 600
-"""How many of the latest sizes a node signs."""
+"""The number of recent versions of the tree that a node keeps, one per block. It can sign any of them."""
 
 _NO_CHAIN: Final = bytes(HASH_BYTES)
 _place_of_entry: Final = Struct(">qq").pack
@@ -33,14 +33,14 @@ def split_hashes(hashes: bytes) -> list[bytes]:
 
 
 class Tree(NamedTuple):
-    """A tree of `size` blocks. Its right `edge` has the roots of its complete subtrees, the largest first."""
+    """A Merkle tree of `size` blocks, stored as its right `edge`: the roots of its complete subtrees, largest first."""
 
     size: int = 0
     edge: tuple[bytes, ...] = ()
 
     @property
     def root(self) -> bytes:
-        """O(log size)."""
+        """The root hash. O(log size)."""
         if not self.edge:
             return sha256().digest()
         root = self.edge[-1]
@@ -49,7 +49,7 @@ class Tree(NamedTuple):
         return root
 
     def extended(self, hashes: bytes) -> Tree:
-        """The tree with these blocks after its own. O(hashes + log size)."""
+        """Return a new tree with these concatenated block hashes appended. O(hashes + log size)."""
         size, edge = self.size, [*self.edge]
         for subtree in split_hashes(hashes):
             edge.append(subtree)
@@ -61,7 +61,7 @@ class Tree(NamedTuple):
 
 
 def tree_of(size: int, edge: bytes) -> Tree:
-    """The tree whose edge has these bytes. Raises ValueError if they do not fit its size."""
+    """Build a tree from its size and the concatenated hashes of its edge. Raises ValueError if they do not match."""
     if not 0 <= size <= MAX_INTEGER or len(edge) != HASH_BYTES * size.bit_count():
         raise ValueError(f"a tree of {size} blocks cannot have an edge of {len(edge)} bytes")
     return Tree(size, tuple(split_hashes(edge)))
@@ -69,15 +69,16 @@ def tree_of(size: int, edge: bytes) -> Tree:
 
 @final
 class Blocks:
-    """The sealed blocks after `tree`, and the open one.
+    """Groups the tape into blocks. It keeps the recent sealed blocks' hashes and trees, and the open block.
 
-    `chain` is the hash of the open block so far, and `second` its second of log time. They are empty and 0 without one.
+    `chain` is the running hash of the open block, and `second` its second of log time. They are empty and 0 if no block
+    is open.
     """
 
     __slots__ = ("_hashes", "_trees", "chain", "second")
 
     def __init__(self, tree: Tree | None = None, chain: bytes = b"", second: int = 0) -> None:
-        """Raises ValueError if `chain` is no hash."""
+        """Continue from `tree` and an open block. Raises ValueError if `chain` has the wrong length."""
         if len(chain) not in (0, HASH_BYTES):
             raise ValueError(f"the hash of the open block has {len(chain)} bytes, not {HASH_BYTES}")
         self.chain = chain
@@ -92,16 +93,19 @@ class Blocks:
 
     @property
     def place(self) -> bytes:
-        """Names the whole tape so far: the root as it would be with the open block sealed."""
+        """A hash that identifies the whole tape so far: the tree's root as it would be with the open block sealed."""
         return self.tree.extended(_leaf_hash(self.chain) if self.chain else b"").root
 
     @property
     def first_hash(self) -> int:
-        """The first block whose hash is kept. Blocks count from 0."""
+        """The number of the oldest block whose hash is kept. Blocks count from 0."""
         return self.tree.size - len(self._hashes) // HASH_BYTES
 
     def add(self, log_index: int, time: int, tape: bytes) -> bytes:
-        """Take the next entry. Returns the hash of the block that it seals, or no bytes. O(size of the tape)."""
+        """Add the next entry's tape. An entry of a later second first seals the open block.
+
+        Returns the hash of that sealed block, or b"". O(size of the tape).
+        """
         second, sealed = time // SECOND_NS, b""
         if self.chain and second > self.second:
             sealed = _leaf_hash(self.chain)
@@ -124,7 +128,7 @@ class Blocks:
         return self._trees[place] if 0 <= place < len(self._trees) else None
 
     def hashes(self, first: int, end: int) -> bytes:
-        """Those of the blocks from `first` to before `end`, as far as they are sealed."""
+        """The concatenated hashes of the sealed blocks in `range(first, end)`."""
         base = self.first_hash
         assert base <= first <= end, "the hashes are kept"
         return bytes(self._hashes[(first - base) * HASH_BYTES : (end - base) * HASH_BYTES])
@@ -138,7 +142,7 @@ class Blocks:
 
     @staticmethod
     def from_snapshot(data: object) -> Blocks:
-        """Raises ValueError for whatever `to_snapshot` does not return."""
+        """Restore the blocks from the result of `to_snapshot`. Raises ValueError for any other data."""
         if not isinstance(data, list) or [type(field) for field in data] != [int, bytes, int, bytes, bytes, int]:
             raise ValueError("the blocks of the tape do not have their six fields")
         oldest_size, edge, size, hashes, chain, second = data

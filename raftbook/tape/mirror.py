@@ -1,17 +1,18 @@
 # Compiled with mypyc.
-"""The mirror: books that follow the tape, with the engine's own book and matching, and without money.
+"""The mirror: checks the tape by replaying it on the engine's own books and matching, without money.
 
-Each trade arrives as an `ioc` order for just that trade. The mirror's engine writes a tape too, and it must be the
-same. So a trade that passes a better or an earlier order shows. So does an order that rests across the other side of a
-trading book. In an uncross, each shown order must be first in line, and accept the price.
+Each trade is replayed as an `ioc` order for just that trade. The mirror's engine writes a tape too, which must equal
+the one received. This exposes a trade that skips a better or an earlier order, and an order that rests although it
+could trade. In an uncross, each displayed order must be first in line, and accept the price.
 
-The mirror believes what depends on hidden orders or on money: cancels, and the price of an auction.
+The mirror cannot check what depends on hidden orders or on money: cancels, and the price of an auction.
 
-A broken trade, and the last price after it, must fit the trades that the mirror has. But corrections were private below
-feature level 7, and no tape tells the level. So it is sure that a trade stands only if it saw a broken trade before it.
+A busted (broken) trade, and the last price after the bust, must fit the trades that the mirror has. But busts were
+private below feature level 7, and the tape does not state the level. The first bust that the mirror sees proves that
+busts are public. Only for trades after that point can it be sure that they were not busted unseen.
 
-A book that has ended can get only sequences, results and broken trades. So a mirror need not have it. It then checks
-that such records fit each other, but not that they continue the book, nor that its symbol is never listed again.
+An ended book can get only sequence numbers, settlements and busts, so a mirror need not keep it. The mirror then checks
+that such records fit each other. It cannot check that they continue the book, or that its symbol is never listed again.
 """
 
 from __future__ import annotations
@@ -91,11 +92,11 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.execution import EntryResult
 
 _NOBODY: Final = "-"
-"""The account and the client order id of every order here."""
+"""The placeholder for every order's account and client order id, which the tape does not show."""
 _AFTER_PLACE: Final = place_of(InstrumentEvent, "timestamp") + 1
-"""An event about an instrument has its own fields after kind, symbol, sequence, log index and time."""
+"""The position of an instrument event's first own field, after kind, symbol, sequence, log index and time."""
 _MOST_BOOKS: Final = 1 << 48
-"""No place that follows can overflow."""
+"""The limit on the initial count of books. It keeps the numbers (places) of later books from overflowing."""
 
 
 def _ascend(numbers: list[int]) -> bool:
@@ -109,7 +110,7 @@ def _require(holds: bool, breach: str) -> None:
 
 @final
 class _ShownOrders(OrderRegistry):
-    """A registry that forgets an order when it leaves the book. Its id may come again, with an iceberg's next tip."""
+    """A registry that forgets an order when it leaves the book. The id comes again when an iceberg is refreshed."""
 
     def close(self, order: Order, status: i64) -> None:
         order.status = status
@@ -120,9 +121,10 @@ class _ShownOrders(OrderRegistry):
 
 @final
 class Mirror:
-    """`exchange` has the books, for reading. After an error, they are those at the record that caused it.
+    """Rebuilds the public books from the tape, and raises an error if the tape breaks the matching rules.
 
-    It `began_live` if its first books were only the live ones.
+    Read the books from `exchange`. After an error, they stay as they were at the record that caused it. `began_live`
+    says whether the initial books left out the ended ones.
     """
 
     __slots__ = (
@@ -144,13 +146,13 @@ class Mirror:
         self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         self._writer = self.exchange.writer
         self._books: dict[int, OrderBook] = {}
-        """By place."""
+        """The books by place, which is their number in the order of listing."""
         self._count = 0
-        """How many instruments were ever listed."""
+        """The number of instruments ever listed."""
         self._ended: dict[str, OrderBook] = {}
-        """The books that were no longer live before the entry at work, in the order of their ends."""
+        """The books that ended before the current entry, by symbol, in the order in which they ended."""
         self._sure_after = MAX_INTEGER
-        """The tape tells the correction of every trade after this id."""
+        """For trades above this id, every bust is known to appear on the tape."""
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
@@ -181,10 +183,10 @@ class Mirror:
         return len(self._books) < self._count
 
     def signed_forms(self) -> list[bytes]:
-        """The bytes of which a voter with the same books signs a digest.
+        """The possible encodings of these books. A voter with the same books signs the digest of one of them.
 
-        Among all books, the trades of the ended ones depend on the voter's feature level, and on what it remembers. The
-        tape tells neither, so there may be several forms.
+        Whether ended books include their trades depends on the voter's feature level, and on what it remembers. The
+        tape shows neither, so there may be several forms.
         """
         if self.began_live or self.lacks_books:
             return [encode_live_books(self.exchange, self._count)]
@@ -196,7 +198,7 @@ class Mirror:
         return forms
 
     def held_books(self) -> bytes:
-        """The PublicBooks that it has, with their places."""
+        """Encode the books that this mirror holds as PublicBooks, with their places."""
         return encode_with_places(self.exchange, self._books.values(), self._count)
 
     def forget_ended(self, kept: int = 0, in_use: Callable[[], Container[str]] | None = None) -> list[str]:
@@ -232,10 +234,10 @@ class Mirror:
         self._note_end(book)
 
     def apply(self, log_index: int, time: int, tape: bytes) -> EntryResult:
-        """Follow the tape of a later entry. The result is for a Feed. O(records x log levels).
+        """Check and apply the tape of a later entry. Returns a result that a Feed can take. O(records x log levels).
 
         Raises:
-            UnreadableTapeError: it is no tape that this release knows.
+            UnreadableTapeError: this release cannot decode the tape.
             TapeBreachError: no exchange with these books can have written it.
         """
         try:
@@ -268,7 +270,7 @@ class Mirror:
         return isinstance(record, Sequence) and record.book < self._count and record.book not in self._books
 
     def _of_held_books(self, records: list[Record]) -> list[Record]:
-        """Check the sequences and results of the books that the mirror lacks. Returns the other records."""
+        """Check the sequences, settlements and busts of the books that the mirror lacks. Returns the other records."""
         ends = [record for record in records if isinstance(record, Sequence)]
         is_sorted = records[-len(ends) :] == ends and _ascend([end.book for end in ends])
         _require(is_sorted, "the sequences of the books are not in order")
@@ -338,7 +340,7 @@ class Mirror:
 
     def _go_to(self, book: OrderBook, sequence: int, time: int) -> None:
         """Let the next event of the book have this sequence and time."""
-        before: int = book.sequence  # Compiled, its own type holds only 64 bits.
+        before: int = book.sequence  # Use `int`: compiled, the attribute's own type holds only 64 bits.
         _require(before < sequence <= MAX_INTEGER, "the sequence of a book goes back")
         _require(0 <= time <= MAX_INTEGER, "a time is out of range")
         self._writer.pass_over(book, sequence - 1)
@@ -365,7 +367,10 @@ class Mirror:
         arrive(taker, book, self._shown, self._writer)
 
     def _in_uncross(self, book: OrderBook, trade: Traded, order_id: int, side: int) -> Order:
-        """One side of the trade. If the book does not show it, it is a market order, and those come first."""
+        """Return the order on one side of an auction trade, after checking its priority, price and quantity.
+
+        An order that the book does not display is taken as a market order, and those come first.
+        """
         order = self._shown.orders.get(order_id)
         if not isinstance(order, Order):
             return self._order(book, order_id, side, trade.price, trade.quantity, IOC)
@@ -418,7 +423,7 @@ class Mirror:
     def _break(self, book: OrderBook, event: TradeBroken) -> None:
         adjustments, trade_id, last_id = self.exchange.adjustments, event.trade_id, event.last_trade_id
         newest_id: int = self._writer.last_trade_id
-        prices = book.standing.prices(book.phase)  # They have the trades of this entry too.
+        prices = book.standing.prices(book.phase)  # Unlike `book.trades`, these include the current entry.
         stands = 0 < trade_id <= newest_id and adjustments.of_trade(trade_id) is None
         _require(stands, f"trade {trade_id} is taken back twice, or has not happened")
         fits = prices.get(trade_id, event.price) == event.price and _may_have(
@@ -443,7 +448,7 @@ class Mirror:
         self._sure_after = min(self._sure_after, newest_id)
 
     def _list(self, instrument: Instrument) -> OrderBook:
-        """Add or change an instrument. Its book matches without its limits and its money."""
+        """Add or update an instrument, and return its book. That book matches without checking limits or money."""
         exchange, symbol = self.exchange, instrument.symbol
         decimals = (instrument.price_decimals, instrument.quantity_decimals)
         _require(0 <= min(decimals) <= max(decimals) <= MAX_DECIMALS, "an instrument has too many decimals")
@@ -459,7 +464,10 @@ class Mirror:
 
 
 def _may_have(book: OrderBook, trade_id: int, price: int, quantity: int | None) -> bool:
-    """Whether such a trade fits those that the book keeps. O(log trades)."""
+    """Whether the book may have had this trade: it matches a kept one, or its id is outside their range.
+
+    O(log trades).
+    """
     place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
     if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:
         return trade.price == price and (quantity is None or quantity == trade.quantity)

@@ -1,6 +1,7 @@
-"""What the tape says, and the books with which a reader begins. Both are MessagePack, and everybody may see them.
+"""The records of the tape, and the snapshot of the books from which a reader starts. Both are public MessagePack.
 
-Prices and quantities are integers in the instrument's units. `book` counts the instruments that were added before.
+Prices and quantities are integers in the instrument's units. `book` is the book's *place*: its number in the order of
+listing, from 0.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ TRADES_IN_BOOK: Final = 100
 
 
 class Added(Struct, frozen=True, array_like=True, gc=False, tag=codes.TAPE_ADDED):
-    """An order has joined the back of its price, and shows `quantity`. All orders there show `total`."""
+    """An order joined the back of its price level. It displays `quantity`, and the whole level displays `total`."""
 
     book: Natural
     order_id: Positive
@@ -35,7 +36,7 @@ class Added(Struct, frozen=True, array_like=True, gc=False, tag=codes.TAPE_ADDED
 
 
 class Lowered(Struct, frozen=True, array_like=True, gc=False, tag=codes.TAPE_LOWERED):
-    """An order shows only `quantity`, without a trade. With 0, it has left. All orders at its price show `total`."""
+    """An order's displayed quantity fell to `quantity` without a trade; 0 removes it. Its level displays `total`."""
 
     order_id: Positive
     quantity: Natural
@@ -73,7 +74,7 @@ class Sequence(Struct, frozen=True, array_like=True, gc=False, tag=codes.TAPE_SE
 Record = Added | Lowered | Traded | Copied | Sequence
 
 decode_tape: Final = msgspec.msgpack.Decoder(list[Record]).decode
-"""The records of an entry that has any. Raises ValueError."""
+"""Decodes the records of an entry's tape, which must not be empty. Raises ValueError."""
 
 
 def has_bust(tape: bytes) -> bool:
@@ -99,9 +100,10 @@ def traded(trade: Trade, book: int) -> Traded:
 
 
 class PublicBook(Struct, frozen=True, array_like=True, gc=False):
-    """`bids` and `asks` have the id, price and shown quantity of each order, in priority.
+    """The public state of one book.
 
-    `trades` are the latest ones, each after its log index.
+    `bids` and `asks` have (order id, price, displayed quantity), in priority order. `trades` has (log index, trade) for
+    the latest trades.
     """
 
     instrument: Instrument
@@ -116,9 +118,10 @@ class PublicBook(Struct, frozen=True, array_like=True, gc=False):
 
 
 class PublicBooks(Struct, frozen=True, array_like=True, gc=False):
-    """All that the market sees of an exchange between two entries.
+    """The public state of a whole exchange between two entries.
 
-    With `places`, it lacks books that have ended. It then has the place of each of its `books`, and the `count` of all.
+    If `places` is set, ended books may be left out. `places` then has the place of each of the `books`, and `count` is
+    the number of all books ever listed.
     """
 
     last_trade_id: Natural
@@ -128,19 +131,22 @@ class PublicBooks(Struct, frozen=True, array_like=True, gc=False):
 
 
 decode_books: Final = msgspec.msgpack.Decoder(PublicBooks).decode
-"""Raises ValueError."""
+"""Decodes PublicBooks. Raises ValueError."""
 
 
 def is_live(book: OrderBook) -> bool:
-    """Whether it has not ended, or still shows orders. Unlike in the engine, holders do not count: they are private."""
+    """Whether a book has not ended, or still displays orders.
+
+    Unlike the engine, this ignores positions: they are private.
+    """
     return book.phase != codes.ENDED or book.bids.best is not None or book.asks.best is not None
 
 
 def encode_books(exchange: Exchange, level: int | None = None, just_ended: Container[str] = ()) -> bytes:
-    """All PublicBooks, as at the exchange's feature level or at `level`. O(instruments + shown orders).
+    """Encode all books as PublicBooks, by the rules of `level` or the exchange's own. O(instruments + shown orders).
 
-    From ARCHIVE_LEVEL on, an ended book has no trades. So no byte changes when it is archived, which no tape tells.
-    Those that have `just_ended` keep their trades, as in a mirror that began before their end.
+    From ARCHIVE_LEVEL on, ended books omit their trades. So archiving a book, which the tape does not show, changes no
+    byte. The books in `just_ended` keep their trades, as they do in a mirror that started before their end.
     """
     has_all_trades = (level or exchange.feature_level) < ARCHIVE_LEVEL
     exchange.catalog.count_walk()
@@ -154,7 +160,10 @@ def encode_books(exchange: Exchange, level: int | None = None, just_ended: Conta
 
 
 def encode_live_books(exchange: Exchange, count: int | None = None) -> bytes:
-    """The live PublicBooks. A mirror must give the `count` of all. O(live books + shown orders)."""
+    """Encode only the live books as PublicBooks. O(live books + shown orders).
+
+    A mirror lacks some books, so it must pass the `count` of all.
+    """
     return encode_with_places(exchange, filter(is_live, exchange.live_books.values()), count or len(exchange.books))
 
 
@@ -164,7 +173,7 @@ def encode_with_places(exchange: Exchange, books: Iterable[OrderBook], count: in
 
 
 def size_of_books(exchange: Exchange, *, only_live: bool) -> int:
-    """At most so many books, orders and trades are looked at to encode the books. O(live books)."""
+    """An upper bound on the books, orders and trades that encoding the books would visit. O(live books)."""
     of_ended = 0 if only_live else exchange.catalog.ended_count * (1 + TRADES_IN_BOOK)
     return of_ended + sum(
         1 + book.bids.order_count + book.asks.order_count + min(len(book.trades), TRADES_IN_BOOK)
