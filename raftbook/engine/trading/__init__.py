@@ -1,2 +1,2 @@
 # Compiled with mypyc.
-"""How an order is checked, matched and paid for."""
+"""The validation, matching and settlement of orders."""

@@ -1,13 +1,13 @@
 # Compiled with mypyc.
-"""Call auctions: at which one price would the gathered orders trade, and the trades at it.
+"""Call auctions: finds the single clearing price of the collected orders, and trades them at it (the uncross).
 
-The price is chosen in four steps, like those of Nasdaq (Equity 4, Rule 4752(d)(2)) and Xetra: the most can trade at it;
-the imbalance is least; no order with a better limit is left over; it is nearest the last trade. Every multiple of the
-tick is a candidate.
+The price is chosen by four criteria in turn, like those of Nasdaq (Equity 4, Rule 4752(d)(2)) and Xetra: the largest
+traded quantity; the smallest imbalance; no unfilled order with a better limit; the nearest to the last trade. Every
+multiple of the tick is a candidate.
 
-D(p) is what would buy at p: the market buys and the bids of p or more. S(p) is what would sell: the market sells and
-the asks of p or less. As p rises, D falls and S rises, in steps. So the best prices are one range, where the steps
-cross. The sums in the book's tree find that place by halves.
+The demand D(p) is the market buys plus the bids at p or above. The supply S(p) is the market sells plus the asks at p
+or below. As p rises, D falls and S rises, in steps. So the best prices form one range, where the two curves cross. A
+binary search over the sums in the book's tree finds it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class _Clearing(NamedTuple):
-    """A price, and what would buy and sell at it."""
+    """A clearing price, with the demand and the supply at it."""
 
     price: int
     demand: int
@@ -39,7 +39,7 @@ class _Clearing(NamedTuple):
 
 
 def indication(book: OrderBook, feature_level: int) -> Indication:
-    """What an uncross would do now. O(log² levels)."""
+    """The price, quantity and imbalance that an uncross would have now. O(log² levels)."""
     clearing = _clearing(book, feature_level >= CLEARING_LEVEL)
     if clearing is None:
         return NO_INDICATION
@@ -58,7 +58,7 @@ def has_work(book: OrderBook) -> bool:
 
 
 def uncross(book: OrderBook, registry: OrderRegistry, writer: EventWriter, feature_level: int) -> None:
-    """Trade until nothing crosses any more, then cancel the orders that waited only for this.
+    """Trade at the clearing price until the book is not crossed. Then cancel the orders that cannot stay in it.
 
     This takes one round, unless an order had to be canceled with `out_of_range`. O(log levels) for each trade.
     """
@@ -78,7 +78,7 @@ def uncross(book: OrderBook, registry: OrderRegistry, writer: EventWriter, featu
 
 
 def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> int:
-    """Head with head until one side has nobody left who accepts the price. Returns the quantity traded."""
+    """Match buys and sells in priority order, until one side has none at this price. Returns the quantity traded."""
     total: int = 0
     while True:
         buy, sell = first_at(book.bids, price), first_at(book.asks, price)
@@ -105,7 +105,8 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, writer: Even
         for order in (maker, taker):
             assert order.level is not None
             if order.leaves_quantity and order.price != NONE and not order.notional_fits():
-                # A sell that was paid more than it asked for; no trade to come may find that it is too much.
+                # A sell that traded above its limit. Cancel the rest now, so that no later trade overflows its
+                # notional.
                 end_order(order, CANCELED, Reason.OUT_OF_RANGE, book, registry, writer)
                 continue
             after_fill(order, order.level, book.side_of(order.side), book, registry, writer)
@@ -123,7 +124,7 @@ def first_at(side: BookSide, price: int) -> Order | None:
 
 
 class _Step(NamedTuple):
-    """All that waits at one price, and what waits before it at better ones."""
+    """One step of a curve: the `quantity` at `price`, and the total quantity `before` it, at better prices."""
 
     price: int
     before: int
@@ -132,7 +133,7 @@ class _Step(NamedTuple):
 
 @final
 class _Curve:
-    """One side of the book as steps, the best price first.
+    """The demand or supply curve of one side of the book, as steps, best price first.
 
     Orders without a price count as orders at `farthest`, the highest possible bid or the lowest possible ask. After the
     last step, the price is `end`.
@@ -150,7 +151,7 @@ class _Curve:
         return self._side.unpriced.total + self._side.tree.root.total
 
     def step_at(self, quantity: int) -> _Step:
-        """The step with which the side has this quantity. O(log levels)."""
+        """The step at which the side's cumulative quantity reaches `quantity`. O(log levels)."""
         unpriced, best = self._side.unpriced.total, self._side.best
         at_farthest = unpriced + (best.total if best is not None and best.price == self._farthest else 0)
         if quantity <= at_farthest:
@@ -165,7 +166,7 @@ class _Curve:
 
 
 def _most_traded(demand: _Curve, supply: _Curve) -> int:
-    """The largest quantity at which the bid is still at least the ask. Each try settles at least one whole step."""
+    """The largest quantity that can trade at one price. Each round of the binary search removes at least one step."""
     least, most = 0, min(demand.total, supply.total)
     while least < most:
         middle = (least + most + 1) // 2
@@ -187,7 +188,7 @@ def _candidates(book: OrderBook, clears: bool) -> tuple[int, int]:
 
 
 def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
-    """The best price. None if nothing can trade, or nothing says at which price.
+    """Find the clearing price. None if nothing can trade, or if no limit and no last trade suggests a price.
 
     `clears` says whether the rules of CLEARING_LEVEL apply.
     """
@@ -201,11 +202,11 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
     bid, ask = demand.step_at(traded), supply.step_at(traded)
     next_bid, next_ask = demand.step_after(bid), supply.step_after(ask)
     bought, sold = next_bid.before, next_ask.before
-    # Below the one and above the other price, D or S is another: at these two and between, all is as it is now.
+    # From `lowest` to `highest`, demand is `bought` and supply is `sold`. Outside that range, one of them changes.
     lowest = max(ask.price, next_bid.price + tick)
     highest = min(bid.price, next_ask.price - tick)
     if lowest <= highest:
-        # A part of the last step of the larger side is left over. Its limit is the price, if it has one.
+        # The larger side's last step is only partly filled. If that step has a limit, the limit is the price.
         if clears and bought > sold and book.bids.reaches(bid.price):
             lowest = bid.price
         elif clears and sold > bought and book.asks.reaches(ask.price):
@@ -213,12 +214,13 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
         price = _choose(lowest, highest, book, clears)
         return None if price is None else _Clearing(price, bought, sold)
 
-    # As much is bought as sold, but the next bid and the next ask stand a tick apart: every price has one of them.
+    # `bought` equals `sold`, but the next bid and the next ask are one tick apart. So every price includes one of them
+    # as its imbalance. Prefer the smaller one.
     highest_with_bid, lowest_with_ask = highest, lowest
     with_bid, with_ask = next_bid.quantity, next_ask.quantity
     lowest = max(ask.price, demand.step_after(next_bid).price + tick) if with_bid <= with_ask else lowest_with_ask
     highest = min(bid.price, supply.step_after(next_ask).price - tick) if with_ask <= with_bid else highest_with_bid
-    if clears:  # That bid and that ask are both left over.
+    if clears:  # Both stay unfilled, so the price must lie between their limits.
         lowest, highest = max(lowest, highest_with_bid), min(highest, lowest_with_ask)
     price = _choose(lowest, highest, book, clears)
     if price is None:
@@ -229,7 +231,10 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
 
 
 def _choose(lowest: int, highest: int, book: OrderBook, clears: bool) -> int | None:
-    """Of the prices in this range, multiples of the tick, the one to trade at."""
+    """Pick the auction price from a range of equally good ones: the nearest to the last trade.
+
+    Without a last trade, it is the middle of the range, or its only bounded end. None if no order names a price.
+    """
     if book.last_price is not None:
         return min(max(book.last_price, lowest), highest)
     tick = book.instrument.tick_size
@@ -240,9 +245,9 @@ def _choose(lowest: int, highest: int, book: OrderBook, clears: bool) -> int | N
         return middle
     if has_low_end or has_high_end:
         return lowest if has_low_end else highest
-    # Every price is as good as any. An order may name one all the same, the last that it would ever come to.
+    # The range is unbounded, so all prices are equally good. An order may still have a limit at one of the extremes.
     if not (book.asks.reaches(lowest) or book.bids.reaches(highest)):
         return None
     if clears and book.listing.is_contract:
-        return middle  # Both sides have said "at any price", so neither gets the whole range.
+        return middle  # Both sides accept any price, so favour neither.
     return lowest if book.asks.reaches(lowest) else highest

@@ -1,7 +1,8 @@
 # Compiled with mypyc.
-"""How orders end before they are filled, and what the end or the trade of an order does to the others of its list.
+"""Ends orders before they are filled, and applies an order's end or trade to the other orders of its list.
 
-At most one order of a list is in the book or arrives. So whoever goes through the book never loses an order here.
+At most one order of a list is in the book or being matched. So ending the others never removes an order from a book
+that the caller is iterating over.
 """
 
 from __future__ import annotations
@@ -57,13 +58,13 @@ def end_others(
 
 
 def cancel_partner(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """The order has traded, or was triggered. If it is one of a pair, the other is canceled."""
+    """Cancel the other order of an OCO pair, if there is one. Call it when `order` has traded or was triggered."""
     if order.order_list is not None and order.order_id != order.order_list.entry_id:
         end_others(order, CANCELED, Reason.OCO, book, registry, writer)
 
 
 def tell_lists(maker: Order, taker: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """The two have traded. The exits of an entry that is filled become due."""
+    """Update both orders' lists after a trade: cancel OCO partners, queue a filled entry's exits, adjust held funds."""
     for order in (maker, taker):
         order_list = order.order_list
         if order_list is not None:

@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""The rules of feature level 5 that limit work while it is done (SEMANTICS.md, A1 to A4).
+"""The rules of feature level 5, which cut long work short or spread it over entries (SEMANTICS.md, A1 to A4).
 
 Only old logs and snapshots need them, and clusters that are not upgraded yet. At that level, `registry.level5` is an
 object of this module, and the rest of the engine asks it first. At all other levels, it is None.
 
-An order *is ending* if it has expired or was canceled with many others, but still waits for its event. A book is
-*behind* if stops or exits are due there, and wait for the next entry.
+An order *is ending* if it has expired or was mass-canceled, but its event is not written yet. A book is *behind* if it
+has due stops or exits that must wait for the next entry.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.types import WorkLimits
 
 Unfinished = tuple[bool, list[tuple[int, Reason]]]
-"""Of a book in a snapshot: whether it is behind, and the id and the reason of each order that a cancel left over."""
+"""A book's unfinished work in a snapshot: whether it is behind, and (order id, reason) of each pending cancel."""
 
 _AS_SESSION: Final = {reason: NONE - 1 - place for place, reason in enumerate(Reason)}
-"""Numbers that no session has."""
+"""A stand-in session id for each reason. They are negative, so no real session has one."""
 
 
 def level5_of(state: State) -> Level5 | None:
@@ -51,7 +51,11 @@ def level5_of(state: State) -> Level5 | None:
 
 @final
 class Level5(Level5Rules):
-    """Orders are ending if they are in `_left_over`, or expire by `_expired_until`. `behind` has books by place."""
+    """Applies level 5's work limits, and tracks the work that is left for later entries.
+
+    An order is ending if it is in `_left_over`, or expires by `_expired_until`. `behind` has the books that are behind,
+    by place.
+    """
 
     __slots__ = (
         "_books",
@@ -91,13 +95,13 @@ class Level5(Level5Rules):
         return self._matches_left >= 0
 
     def _why_it_cannot_fill(self, taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> Reason | None:
-        """Goes through the matches that a `fok` order would have, tip by tip."""
+        """Simulate a `fok` order's matches, one iceberg peak at a time. Returns why it would fail, or None."""
         needed, registry = taker.leaves_quantity, self._registry
         if not makers.has_within(needed, limit_rank):
             return Reason.FOK
         prevention, notional = taker.self_trade_prevention, taker.notional
         matches_left = registry.most_looks
-        next_tips: deque[tuple[int, int]] = deque()  # What each iceberg of the level still hides, and its tip.
+        next_tips: deque[tuple[int, int]] = deque()  # (hidden quantity, peak size) of this level's icebergs.
         level = makers.best
         while level is not None and level.rank <= limit_rank:
             price, maker = level.price, level.head
@@ -152,13 +156,13 @@ class Level5(Level5Rules):
 
     @property
     def _budget(self) -> i64:
-        """How many more events the command at work may have. A plain call finishes its work."""
+        """The number of events that the current command may still write. A plain call has no limit."""
         if self._writer.is_call:
             return MAX_INTEGER
         return self._most_events - self._writer.command_event_count
 
     def _why_ending(self, order: Order) -> Reason | None:
-        """None unless the live order is ending. So it is if another order of its list is."""
+        """The reason why this live order, or another of its list, is ending. None if none is."""
         for one in [order] if order.order_list is None else order.order_list.orders:
             if NONE < one.expire_time <= self._expired_until:
                 return Reason.EXPIRED
@@ -253,7 +257,7 @@ class Level5(Level5Rules):
         self._cancel_left_over()
 
     def finish(self, state: State) -> None:
-        """A4. Call this when the exchange has a higher level."""
+        """Finish all postponed work at once (rule A4). Call it when the feature level rises above 5."""
         self._most_events = MAX_INTEGER
         expire_orders(state, self._writer.time)
         self._cancel_left_over()
@@ -262,7 +266,7 @@ class Level5(Level5Rules):
     # Snapshots.
 
     def unfinished_in(self, book: OrderBook) -> PlainValue:
-        """An `Unfinished`, or None if it would be empty."""
+        """The book's `Unfinished` for a snapshot, or None if it has no unfinished work."""
         ending: list[PlainValue] = [
             [order.order_id, order.group.reason.value]
             for order in ([] if self._left_over.first() is None else book.live_orders())
@@ -272,11 +276,11 @@ class Level5(Level5Rules):
         return [is_behind, ending] if is_behind or ending else None
 
     def stand_in_sessions(self, unfinished: dict[str, Unfinished]) -> dict[int, int]:
-        """By order id. With these in place of their sessions, the orders that are left over get groups by reason."""
+        """A stand-in session for each pending cancel, by order id, so that a restore groups these orders by reason."""
         return {order_id: _AS_SESSION[reason] for _, ending in unfinished.values() for order_id, reason in ending}
 
     def restore(self, unfinished: dict[str, Unfinished]) -> None:
-        """Call this when all orders have their groups."""
+        """Restore the unfinished work from a snapshot. Call it after all orders have their groups."""
         self._expired_until = self._writer.time
         for symbol, (is_behind, ending) in unfinished.items():
             if is_behind:
@@ -300,7 +304,7 @@ def _has_due(book: OrderBook) -> bool:
 
 @final
 class _LimitedQueue(DueOrders):
-    """It takes only as many stops and lists as it has `places`, and can put back those that have not had their turn."""
+    """A queue that takes at most `places` due stops and lists, and can put back those that have not run."""
 
     __slots__ = ("_best_prices", "places")
 
@@ -308,7 +312,7 @@ class _LimitedQueue(DueOrders):
         super().__init__(book, registry, writer)
         self.places = places
         self._best_prices: dict[int, int] = {}
-        """Of the stops that trailed, by order id."""
+        """The best price of each trailing stop that was taken, by order id. `put_back` needs it."""
 
     def takes_another(self) -> bool:
         if self.places == 0:
@@ -335,7 +339,7 @@ class _LimitedQueue(DueOrders):
 
 
 def _move_to_front(stop: Order) -> None:
-    """The last of a queue of stops becomes its first."""
+    """Move a stop from the back of its price level to the front."""
     level, last = stop.level, stop.previous
     if level is not None and level.head is not None and last is not None:
         first = level.head

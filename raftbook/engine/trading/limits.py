@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""An instrument's limits: what it is, and what its venue allows in it.
+"""Builds an instrument's terms and limits from commands, and checks orders against those limits.
 
 Percentages are integers in hundredths of a percent, and every comparison is exact.
 """
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.types import Number
 
 _STOP_PROTECTION: Final = 500
-"""How far above its stop price a `stop` may buy if the instrument has no `market_protection`: 5 percent."""
+"""A buy `stop` may pay this much above its stop price, 5 percent, if the instrument has no `market_protection`."""
 
 
 def band_around(last_price: int, band: int) -> tuple[int, int]:
@@ -46,7 +46,11 @@ def band_around(last_price: int, band: int) -> tuple[int, int]:
 
 
 def price_of_buying_stop(book: OrderBook, stop_price: int, trailing_percent: int) -> int:
-    """The most that it pays. Both arguments may be NONE. The result may be beyond 64 bits."""
+    """The limit price of a buy `stop`: its stop price, or else the last price, plus the protection and trailing
+    percent.
+
+    `stop_price` and `trailing_percent` may be NONE. The result may exceed 64 bits.
+    """
     instrument = book.instrument
     percent = (instrument.market_protection or _STOP_PROTECTION) + max(0, trailing_percent)
     last_price: int = book.last_trade
@@ -61,7 +65,7 @@ def _protection_limit(best_price: int, side: int, protection: int) -> int:
 
 
 def set_reach(price: i64, side: i64, book: OrderBook) -> i64:
-    """The highest rank that an arriving order may trade with. Also sets the price band for it in the book. O(1)."""
+    """Return the rank of the worst price at which an arriving order may trade, and set the book's price band. O(1)."""
     makers = book.opposite_of(side)
     # A market order takes any price. No rank is above MAX_INTEGER, so as a limit it reaches every level.
     limit_rank: i64 = MAX_INTEGER if price == NONE else price * makers.sign
@@ -73,14 +77,15 @@ def set_reach(price: i64, side: i64, book: OrderBook) -> i64:
         sign: int = makers.sign  # Compiled, a product with an i64 is one too, and the limit may not fit it.
         limit_rank = max(-MAX_INTEGER, min(MAX_INTEGER, limit * sign))
     book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
-    if instrument.price_band is not None and book.last_trade > 0:  # A band around the floor would have no price.
+    # At price 0, a contract's floor, a band would have no width.
+    if instrument.price_band is not None and book.last_trade > 0:
         lowest, highest = band_around(book.last_trade, instrument.price_band)
         book.lowest_trade, book.highest_trade = max(0, lowest), min(MAX_INTEGER, highest)
     return limit_rank
 
 
 def beyond_limits(book: OrderBook, price: int, quantity: int, banded: bool) -> Refusal | None:
-    """Why the instrument allows no order of these terms; `banded` where its price must lie inside the band. O(1)."""
+    """Check the instrument's quantity and notional limits, and with `banded` its price band. None if all pass. O(1)."""
     instrument = book.instrument
     if instrument.min_quantity is not None and quantity < instrument.min_quantity:
         return _QUANTITY_TOO_SMALL
@@ -114,7 +119,7 @@ _NO_POSITIONS: Final = Refusal(Reason.INVALID_INSTRUMENT, "an instrument without
 
 
 def instrument_of(command: AddInstrument) -> Instrument | Refusal:
-    """The instrument that the command describes. O(1)."""
+    """Build the instrument that the command describes, or return a refusal if it is not valid. O(1)."""
     for name, decimals in (
         ("price_decimals", command.price_decimals),
         ("quantity_decimals", command.quantity_decimals),
@@ -146,7 +151,7 @@ def instrument_of(command: AddInstrument) -> Instrument | Refusal:
 
 
 def with_limits(instrument: Instrument, command: SetLimits) -> Instrument | Refusal:
-    """The instrument after this command. O(1)."""
+    """Return the instrument with the command's limits applied, or a refusal. A limit of 0 is removed. O(1)."""
     if command._replace(not_after=None) == SetLimits(command.symbol):
         return _invalid("name a limit that shall change; 0 removes it")
     if command.max_position is not None and instrument.quote_asset is None:
@@ -239,7 +244,7 @@ def _with_assets(instrument: Instrument, command: AddInstrument) -> Instrument |
 def fees_of(
     maker_fee: Number | None, taker_fee: Number | None, fee_asset: FeeAsset | None
 ) -> tuple[int, int] | Refusal:
-    """Of maker and taker, in ten-thousandths of a percent. O(1)."""
+    """Validate the fees, and return (maker, taker) in ten-thousandths of a percent. O(1)."""
     maker = 0 if maker_fee is None else maker_fee.to_units(FEE_DECIMALS)
     taker = 0 if taker_fee is None else taker_fee.to_units(FEE_DECIMALS)
     if maker is None or not -MOST_FEE <= maker <= MOST_FEE:

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import State
 
 _AT_A_TIME: Final = 10_000
-"""So many expired orders are looked up at once. A longer look-up would delay the heartbeats."""
+"""The number of expired orders looked up at once. A longer look-up would delay the heartbeats."""
 
 
 def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int:
-    """Cancel their orders by order id, each with its list. Returns how many have ended. O(log groups) for each."""
+    """Cancel the groups' orders and their lists, by order id. Returns how many ended. O(log groups) for each."""
     registry, writer = state.registry, state.writer
     if registry.level5 is not None:
         return registry.level5.cancel_groups(groups, reason)
@@ -31,7 +31,7 @@ def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int
 
 
 def expire_orders(state: State, time: int) -> None:
-    """End those whose expiry is at most this time, by expiry and order id."""
+    """End the orders that expire at or before `time`, in the order of expiry and then order id."""
     registry, writer = state.registry, state.writer
     if registry.level5 is not None:
         registry.level5.expire_orders(time)

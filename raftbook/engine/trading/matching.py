@@ -100,7 +100,10 @@ def arrive(order: Order, book: OrderBook, registry: OrderRegistry, writer: Event
 
 
 def why_it_cannot_rest(order: Order) -> Reason:
-    """Of an order without a price, a `stop` that was given one, an `ioc`, or an order at the floor or the cap."""
+    """The reason for cancelling the remainder of an order that may not rest.
+
+    That is a market order, a `stop` with a protection price, an `ioc`, or an order at a contract's floor or cap.
+    """
     if order.price == NONE:
         return _NO_LIQUIDITY
     if order.order_type == STOP:
@@ -109,7 +112,7 @@ def why_it_cannot_rest(order: Order) -> Reason:
 
 
 def waits_for_uncross(order: Order) -> bool:
-    """Whether an order with a price leaves the book after an uncross."""
+    """Whether a priced order lasts only until the uncross: an `ioc`, a `stop`, or one at a contract's floor or cap."""
     price: int = order.price
     contract = order.listing.contract
     if contract is not None and price in (0, contract.width):
@@ -118,7 +121,10 @@ def waits_for_uncross(order: Order) -> bool:
 
 
 def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """It has traded its whole quantity. An order for an amount is not filled if that was all that the book had."""
+    """Close a taker that has traded its whole quantity.
+
+    An order for an amount of money ends as canceled, not filled, if the book offered too little for that amount.
+    """
     if order.entered is not None and order.entered.cut_short is not None:
         _cancel_remainder(order, order.entered.cut_short, book, registry, writer)
     else:
@@ -127,7 +133,7 @@ def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, writer: E
 
 
 def _gather(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """Wait for the uncross."""
+    """Add an order to a book in auction, where it waits for the uncross."""
     assert order.time_in_force != FOK, "a fok is refused in an auction"
     _rest(order, book, registry, writer)
     if order.status == OPEN and waits_for_uncross(order):
@@ -138,7 +144,7 @@ def _rest(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventW
     """Put the order into the book, or cancel it if its notional or all quantities at its price could exceed 64 bits.
 
     New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
-    to an elected stop, and to an exit. O(1), O(log levels) at a new price.
+    to an elected stop, and to an exit. O(log levels).
     """
     if book.listing.forbids_self_trades:
         before_resting(order, book, registry, writer)
@@ -207,7 +213,7 @@ def _trade(
 def after_fill(
     order: Order, level: PriceLevel, side: BookSide, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> None:
-    """A waiting order has traded: it ends if nothing is left, and an iceberg shows its next tip."""
+    """Update a resting order after a trade: close it if it is filled, or refresh an iceberg whose peak is used up."""
     if order.leaves_quantity == 0:
         side.remove(order)
         registry.close(order, FILLED)
@@ -221,9 +227,9 @@ def after_fill(
 def _can_fill(
     taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> bool:
-    """Whether the whole quantity would trade now. If not, the account pays for the search.
+    """Whether a `fok` order would be filled completely now. A failed search is charged to the account's allowance.
 
-    An account can read what it has paid. So that must be the same whether or not icebergs hide enough for the order.
+    An account can read its used allowance. So the charge must not reveal whether icebergs hide enough for the order.
     """
     name, looks_before = taker.account.name, registry.looks
     if not makers.has_within(taker.leaves_quantity, limit_rank) and (
@@ -239,7 +245,10 @@ def _can_fill(
 def _may_meet_obstacle(
     taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry
 ) -> bool:
-    """Whether the order could fail although the book has enough. This does not depend on hidden quantities."""
+    """Whether a price band, an overflow or an own order could stop the order even if the book has enough quantity.
+
+    The answer does not depend on hidden quantities.
+    """
     assert makers.best is not None
     highest_price = limit_rank if taker.side == BUY else makers.best.price
     has_band = book.instrument.price_band is not None and book.last_trade > 0
@@ -258,7 +267,7 @@ def _search(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, re
     while level is not None and level.rank <= limit_rank:
         price: int = level.price
         shown: int = 0
-        hidden: int = 0  # The later tips come after all orders of the level.
+        hidden: int = 0  # Hidden quantity trades after all displayed quantity of the level.
         maker = level.head
         while maker is not None:
             registry.looks += 1

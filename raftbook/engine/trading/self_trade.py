@@ -43,7 +43,7 @@ _SPARE_PLACES: Final = 16
 def prevent_self_trade(
     taker: Order, maker: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> None:
-    """The best maker is the taker's own: one of the two, or both, are canceled or reduced, the maker first. O(1)."""
+    """Cancel or reduce one or both of two matching orders of one account, by the taker's mode. Maker first. O(1)."""
     mode = taker.self_trade_prevention
     cancels_maker = mode in (CANCEL_OLDEST, CANCEL_BOTH)
     cancels_taker = mode in (CANCEL_NEWEST, CANCEL_BOTH)
@@ -72,10 +72,13 @@ def prevent_self_trade(
 
 
 def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """The order is about to join a book that forbids self-trades. It may have ended afterwards."""
+    """Prevent self-trades for an order that is about to rest in a book that forbids them.
+
+    In an auction, this may end it.
+    """
     assert order.group is not None, "a live order has a group"
     if book.phase != AUCTION:
-        order.group.in_book.by_price = None  # The heaps would lack this order.
+        order.group.in_book.by_price = None  # Drop the cached heaps, which would lack this order.
     elif registry.level5 is not None:
         registry.level5.prevent_self_trades_in_auction(order, book)
     else:
@@ -85,9 +88,9 @@ def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, write
 def _prevent_self_trades_in_auction(
     order: Order, in_book: OrdersInBook, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> None:
-    """The order meets the orders of its account that it crosses, by price. O(log own orders) for each, amortized.
+    """Apply self-trade prevention to each order of the same account that this one crosses, best price first.
 
-    So no uncross finds two orders of one account that can trade.
+    So an uncross never matches two orders of one account. O(log own orders) for each, amortized.
     """
     others = _heap_of(in_book, SELL if order.side == BUY else BUY)
     while others and order.status == OPEN:
@@ -104,7 +107,7 @@ def _prevent_self_trades_in_auction(
 
 
 def _heap_of(in_book: OrdersInBook, side: int) -> list[tuple[int, int]]:
-    """The turns of the account's orders on this side. It may also have turns of orders that have left or moved."""
+    """The cached heap of the sort keys of the account's orders on this side. Keys may be stale, so check them."""
     if in_book.by_price is None:
         in_book.by_price = {}
     heap = in_book.by_price.get(side)
@@ -120,7 +123,7 @@ def _is_in_book(order: Order) -> bool:
 
 
 def _turn(order: Order) -> tuple[int, int]:
-    """The lowest comes first: an order without a price, then the best price, then the lowest order id."""
+    """The order's sort key: market orders first, then the best price, then the lowest order id."""
     price: int = order.price
     if price == NONE:
         return -MAX_INTEGER - 1, order.order_id

@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""Settlement: whether an order is paid for, what a market order would trade for an amount, and what a trade moves.
+"""Settlement: checks an order's funds, sizes market orders for an amount of money, and moves assets after a trade.
 
-This is for instruments that have assets. An order holds money while it waits, in the book or among the stops
-(price_level.py). While an order arrives, nobody else can use what it needs, so it need not hold anything.
+It applies only to instruments with assets. An order holds (reserves) funds while it waits in the book or among the
+stops (price_level.py). An order that is being matched holds nothing, since nothing else can use its funds meanwhile.
 
-Every amount is in units of its asset. `add_instrument` has seen to it that a lot, and a tick times a lot, are whole
-numbers of them.
+Every amount is in units of its asset. `add_instrument` ensures that a lot, and a tick times a lot, are whole numbers of
+those units.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.request import Request
 
 ANY_QUANTITY: Final = 2**64
-"""More than any order may have."""
+"""Stands for an unlimited quantity: it is more than any order may have."""
 _ONLY_CLOSING: Final = Refusal(
     Reason.INSUFFICIENT_FUNDS, "the account has a debt, so its orders can only close its position; lower the quantity"
 )
@@ -40,7 +40,7 @@ _KEEPS_PRICE: Final = Refusal(
 
 
 def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quantity: i64) -> None:
-    """Both have traded: move the assets, and take the fees. O(1)."""
+    """Settle a trade: move the assets or positions, charge the fees, and update the held funds. O(1)."""
     maker_fees, taker_fees = maker.fees, taker.fees
     assert maker_fees is not None
     assert taker_fees is not None
@@ -74,7 +74,7 @@ def settle(settlement: Settlement, maker: Order, taker: Order, price: i64, quant
 
 
 def _move(settlement: Settlement, order: Order, traded: i64, cost: i64, fee: i64) -> None:
-    """One side of a trade."""
+    """Book one side of a spot trade: update the account's two balances, and pay its fee to the fee account."""
     base, quote = order.account.balance(settlement.base_asset), order.account.balance(settlement.quote_asset)
     if order.side == SELL:
         base.amount -= traded
@@ -91,7 +91,7 @@ def _move(settlement: Settlement, order: Order, traded: i64, cost: i64, fee: i64
 
 
 def _stake(settlement: Settlement, contract: Contract, order: Order, bought: i64, price: i64, fee: i64) -> i64:
-    """One side of a trade in a contract. The buyer comes first. Returns how much of its position it closed."""
+    """Book one side of a contract trade, and return how much of its position it closed. Call it for the buyer first."""
     account = order.account
     position = contract.position(account.name, account.balance(settlement.quote_asset))
     closed = contract.trade(position, bought, price, fee)
@@ -102,7 +102,10 @@ def _stake(settlement: Settlement, contract: Contract, order: Order, bought: i64
 def refusal_in_contract(
     settlement: Settlement, account: Account | None, before: Exposure | None, after: Exposure, what: str = "order"
 ) -> Refusal | None:
-    """Why an order or a list of the account cannot get this exposure. `before` is the one that it has. O(1)."""
+    """Check that the account can fund an order or list in a contract. Returns a refusal or None. O(1).
+
+    Its exposure changes from `before`, which is None if it is new, to `after`.
+    """
     contract = settlement.contract
     assert contract is not None
     position = None if account is None else contract.positions.get(account.name)
@@ -125,12 +128,12 @@ def refusal_in_contract(
 
 
 def refusal_of_new_price(settlement: Settlement, order: Order, price: i64) -> Refusal | None:
-    """A debtor cannot spend what an order holds of the owed asset at another price. O(1)."""
+    """Refuse a change of price if the account has a debt in the asset that the order holds. O(1)."""
     return _KEEPS_PRICE if price != order.price and _debt(settlement, order.account, order.side) > 0 else None
 
 
 def _debt(settlement: Settlement, account: Account | None, side: i64) -> int:
-    """What the account owes of the asset that an order of this side holds."""
+    """The account's debt in the asset that an order of this side holds."""
     balance = None if account is None else account.balances.get(settlement.asset_of(side))
     return 0 if balance is None else balance.debt
 
@@ -138,7 +141,7 @@ def _debt(settlement: Settlement, account: Account | None, side: i64) -> int:
 def beyond_position(
     listing: Listing, account: Account | None, before: Exposure | None, after: Exposure
 ) -> Refusal | None:
-    """Why the instrument's `max_position` does not let an order or a list grow to this exposure. O(1)."""
+    """Return a refusal if raising an order's or list's exposure to `after` could exceed `max_position`. O(1)."""
     most, settlement = listing.instrument.max_position, listing.settlement
     if most is None or settlement is None:
         return None
@@ -149,7 +152,7 @@ def beyond_position(
         assert settlement.exposures is not None, "an instrument that limits positions counts exposures"
         live = settlement.exposures.get(name, NO_EXPOSURE)
         balance = None if account is None else account.balances.get(settlement.base_asset)
-        if balance is not None:  # A part of a unit of quantity counts as a whole one.
+        if balance is not None:  # Round a fraction of a quantity unit up.
             long, short = -settlement.quantity_of(-balance.amount), -settlement.quantity_of(balance.amount)
     else:
         position = settlement.contract.positions.get(name)
@@ -172,7 +175,7 @@ def beyond_position(
 
 
 def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i64:
-    """How much the account has free of what an order of this side holds. A debtor has 0. O(1)."""
+    """The account's free balance of the asset that an order of this side holds; 0 if it is in debt. O(1)."""
     balance = None if account is None else account.balances.get(settlement.asset_of(side))
     if balance is None:
         return 0
@@ -183,7 +186,7 @@ def free_funds(settlement: Settlement, account: Account | None, side: i64) -> i6
 
 
 def _lacking(settlement: Settlement, account: Account | None, side: i64, decimals: int, detail: str) -> Refusal:
-    """The refusal of an order that needs more than is free. It tells a debtor of its debt."""
+    """Build an `insufficient_funds` refusal. If the account has a debt, the detail names it."""
     if debt := _debt(settlement, account, side):
         detail += f"; the account must first pay its debt of {decimal_text(debt, decimals)}"
     return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
@@ -192,9 +195,9 @@ def _lacking(settlement: Settlement, account: Account | None, side: i64, decimal
 def refusal_without_funds(
     settlement: Settlement, account: Account | None, side: i64, needed: i64, held: i64, what: str = "order"
 ) -> Refusal | None:
-    """Why the account cannot enter an order that needs so much; NONE is more than anybody has.
+    """Return a refusal if `needed` exceeds the account's free funds plus what the order has already `held`.
 
-    `held` is what the order holds already.
+    A `needed` of NONE stands for more than any account can have.
     """
     free = held + free_funds(settlement, account, side)
     if NONE < needed <= free:
@@ -219,13 +222,13 @@ def refusal_of_list(
 def at_market(
     settlement: Settlement, book: OrderBook, request: Request, wanted: int, fees: Fees, money: int
 ) -> tuple[int, Reason | None]:
-    """How much of the quantity `wanted` a market order would trade now for this money, and why not more.
+    """Simulate a market order that is limited by `money`. Returns the quantity, up to `wanted`, and why it is not more.
 
-    The reason is `insufficient_funds` if the book has more. It is `no_liquidity`, `market_protection` or
-    `too_many_matches` if the rest of the money is enough for another lot at the last price. A buyer's money pays the
-    fee too, a seller's does not.
+    The reason is `insufficient_funds` if the money runs out first. It is `no_liquidity`, `market_protection` or
+    `too_many_matches` if the money left would cover another lot at the last price. Otherwise it is None. A buyer's
+    money must cover the fee too; a seller's need not.
 
-    It counts all that the order would meet, but not own orders, unless they may trade with each other. O(orders met).
+    Hidden quantity counts. The account's own orders count only without self-trade prevention. O(orders met).
     """
     side, listing, registry = request.side, book.listing, request.registry
     limit_rank = set_reach(NONE, side, book)
@@ -270,7 +273,7 @@ def at_market(
 
 
 def _cost(settlement: Settlement, price: int, quantity: int) -> int:
-    """In units of the quote asset. It may be beyond 64 bits."""
+    """Price times quantity, in units of the quote asset. It may exceed 64 bits."""
     factor: int = settlement.quote_factor
     divisor: int = settlement.quote_divisor
     return price * quantity * factor // divisor

@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""Orders that wait for their turn: stops, and the exits of lists.
+"""Triggers stop orders, and activates the exits of order lists.
 
-A stop watches the last trade price. When a command is finished, the lists whose entries are filled join a queue. So do
-the stops whose condition holds: the one that the price has passed furthest first, then by arrival. They run in turn,
-each to its end, as if they had just arrived. What their trades make due joins the queue behind them.
+A stop watches the last trade price. When a command is finished, the lists whose entry orders are filled join a queue.
+The triggered (elected) stops follow: first the one whose stop price was passed furthest, then by arrival. Each runs to
+its end in turn, as if it had just arrived. Whatever their trades trigger joins the back of the queue.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 def await_trigger(stop: Order, book: OrderBook) -> None:
-    """Let a stop wait for its price, behind those that wait for the same. O(log stop prices)."""
+    """Queue a stop at its stop price, after the stops that are already there. O(log stop prices)."""
     book.last_arrival += 1
     stop.arrival = book.last_arrival
     book.stops_of(stop).add_at(max(0, stop.stop_price), stop)
@@ -46,7 +46,7 @@ def await_trigger(stop: Order, book: OrderBook) -> None:
 
 
 def start(orders: list[Order], book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """Of the orders of a list, the stops begin to wait, and then the other one arrives. Inactive ones do neither."""
+    """Start a list's orders: first queue its stops, then match its open order. Inactive exits are skipped."""
     for order in orders:
         if order.status == UNTRIGGERED:
             await_trigger(order, book)
@@ -82,7 +82,7 @@ def first_reached(stops: Ladder, last_price: int) -> Order | None:
 
 
 class DueOrders:
-    """The stops and lists whose turn comes in this command."""
+    """The queue of the triggered stops and due lists that the current command must run."""
 
     __slots__ = ("_registry", "_writer", "book", "waiting")
 
@@ -102,7 +102,7 @@ class DueOrders:
                 order.status = UNTRIGGERED if row_of(order.order_type).is_stop else OPEN
                 writer.order_event(ORDER_ACTIVATED, book, order, None, NONE)
             start(exits, book, registry, writer)
-        elif due.status == UNTRIGGERED:  # Otherwise the other order of its pair came first.
+        elif due.status == UNTRIGGERED:  # Otherwise its OCO partner has canceled it.
             due.status = OPEN
             writer.order_event(ORDER_TRIGGERED, book, due, None, NONE)
             cancel_partner(due, book, registry, writer)
@@ -118,7 +118,7 @@ class DueOrders:
             book.new_stops.clear()
 
     def takes_another(self) -> bool:
-        """Called for each stop or list that is due. Only the queue of level5.py can be full."""
+        """Whether the queue has room for one more due stop or list. Only the queue of level5.py can be full."""
         self._writer.note_long_work()
         return True
 
@@ -126,7 +126,7 @@ class DueOrders:
         trail.remove(stop)
 
     def _take_elected(self, last_price: int) -> None:
-        """Look at the last trade. The trailing stops whose stop price it has reached start to trail."""
+        """Queue the stops that `last_price` triggers. A trailing stop whose stop price is reached starts to trail."""
         book, writer = self.book, self._writer
         elected: list[tuple[tuple[int, int], Order]] = []
         starting: list[Order] = []
@@ -155,7 +155,7 @@ class DueOrders:
 
     def _take_reached(self, stops: Ladder, last_price: int) -> list[Order]:
         reached: list[Order] = []
-        if self.book.new_stops is not None:  # The others are paused.
+        if self.book.new_stops is not None:  # After a bust, older stops are paused until the next trade.
             for new in self.book.new_stops.values():
                 level = new.level
                 if level is not None and self.book.stops_of(new) is stops and level.rank <= last_price * stops.sign:
@@ -169,5 +169,5 @@ class DueOrders:
 
 
 def _turn(stop: Order, price: int, last_price: int) -> tuple[int, int]:
-    """The lowest comes first: the stop whose price the last trade has passed furthest, then the earliest."""
+    """A triggered stop's sort key: first the one whose price was passed furthest, then the earliest."""
     return -abs(last_price - price), stop.arrival

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Validation: may this command be carried out, and what does it mean in the instrument's integer units?
+"""Validates new orders and replaces, and converts their numbers to the instrument's integer units.
 
 Each function returns the terms to carry out, or a `Refusal`, and changes nothing. The order of the checks is part of
 the behavior, since the first that fails names the reason:
@@ -8,11 +8,11 @@ the behavior, since the first that fails names the reason:
 2. time: it has not expired already (`expired`); and the level that a peg names exists (`no_liquidity`);
 3. precision, tick, lot and 64 bits of each number, never rounded; then what the order leaves to the exchange: its
    quantity, or the price of a `stop` that buys;
-4. an iceberg's tip against its quantity;
-5. range: price times quantity, and all that would wait at the price, fit 64 bits (`out_of_range`);
+4. an iceberg's displayed quantity against its total quantity;
+5. range: price times quantity, and the total quantity of its price level, fit 64 bits (`out_of_range`);
 6. the instrument's own limits (limits.py);
 7. `post_only`: it would trade now; `if_reached`: it would be triggered now;
-8. money: what it would hold is free (`insufficient_funds`); then the limit on positions (`position_limit`).
+8. money: the account has enough free funds (`insufficient_funds`); then the limit on positions (`position_limit`).
    list_commands.py checks both for the orders of a list.
 
 order_commands.py has the checks before these, and the limits of the account after them.
@@ -85,11 +85,14 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.types import OrderTypeRow
 
 _INVALID: Final = -3
-"""Instead of a number of units: the number cannot be given in them."""
+"""Returned in place of a number of units if the value is not valid for the instrument."""
 
 
 def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
-    """The terms of the new order. `time` is log time, ns. O(1)."""
+    """Validate a new order, and return its terms or a refusal. `time` is log time in ns.
+
+    O(1), unless a peg or the funds of a market order need a walk through the book.
+    """
     row = row_of(request.order_type)
     misshapen = _shape_of_new_order(request, row, book)
     if misshapen is not None:
@@ -157,7 +160,10 @@ def could_wait(request: Request, row: OrderTypeRow, book: OrderBook) -> bool:
 
 
 def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Order | None) -> Terms | Refusal:
-    """In units, and on tick and lot. They are `request.terms`, and so those of the next command later."""
+    """Convert the request's numbers to units, and check its expiry, tick and lot.
+
+    The result is the shared object `request.terms`, which the next command overwrites.
+    """
     terms, listing = request.terms, book.listing
     terms.expire_time = request.expire_time
     if request.time_in_force == DAY:
@@ -169,7 +175,7 @@ def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Or
         terms.price = _price(request, "price", request.price, request.price_decimals, listing, takes_bounds)
         if terms.price == _INVALID and takes_bounds:
             return refusal_of_price("price", _entered(request, "price"), listing, "be from {} to {}")
-    else:  # The same, without one call.
+    else:  # What `_price` would do, inlined for speed.
         terms.price = _units(request.price, request.price_decimals, listing.price_decimals, listing.tick_size)
     if terms.price == _INVALID:
         return _price_refusal("price", request, listing)
@@ -190,7 +196,7 @@ def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Or
 
 
 def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> bool:
-    """Whether the price may be the floor or the cap. That is for an order that joins an auction at once."""
+    """Whether the price may equal the contract's floor or cap. Only an order that joins an auction at once may."""
     if book.phase != AUCTION or request.level.number < CLEARING_LEVEL:
         return False
     if replaced is None:
@@ -199,7 +205,7 @@ def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> 
 
 
 def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
-    """As `_terms_of_request`, with the rules of the fields in the tail. O(`peg_offset`)."""
+    """As `_terms_of_request`, and also sets the price of a pegged order from the book. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
     terms = _terms_of_request(request, book, time, None)
     if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
@@ -217,7 +223,11 @@ def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -
 
 
 def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
-    """Of an exit, or the largest that the order can trade for its amount. O(orders that it would meet)."""
+    """Set the quantity of an order that names none, or return a refusal. O(orders that it would meet).
+
+    An exit gets the quantity that its entry implies. An order with `spend` or `proceeds` gets the most that it can
+    trade for that amount.
+    """
     if request.is_exit:
         terms.keep_as_entered()
         terms.quantity = request.implied_quantity
@@ -231,7 +241,7 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
         return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {settlement.quote_decimals} decimals")
     if amount > MAX_INTEGER or (buys and request.spend_decimals == BEYOND_64_BITS):
         return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
-    # The search sees hidden quantity. So it reaches no further than the account could trade.
+    # The search sees hidden quantity. Limit it to what the account can afford, so that it reveals no more.
     unaffordable = ANY_QUANTITY
     is_bounded = request.level.number >= ACCOUNT_LIMITS_LEVEL
     if is_bounded and buys:
@@ -264,7 +274,7 @@ def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | 
 
 
 def _set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook) -> Refusal | None:
-    """Of a `stop` that buys with money."""
+    """Give a buy `stop` in a spot instrument a limit price, so that its funds can be held. Refuses an overflow."""
     price = price_of_buying_stop(book, terms.stop_price, NONE if tail is None else tail.trailing_percent)
     if price > MAX_INTEGER:
         return Refusal(Reason.OUT_OF_RANGE, "the most that this stop may pay does not fit 64 bits")
@@ -273,7 +283,7 @@ def _set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook) -> Refu
 
 
 def _would_trigger(request: Request, terms: Terms, book: OrderBook) -> bool:
-    """Whether the stop asks to be refused, and its condition holds."""
+    """Whether the stop has `if_reached=refuse`, and the last trade has already reached its stop price."""
     if number_in(request.tail, "if_reached") != REFUSE or book.last_trade == NONE:
         return False
     if trigger_of(request.order_type, request.side, request.tail) == ABOVE:
@@ -298,7 +308,7 @@ def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: 
 
 
 def _end_of_day(book: OrderBook, time: i64) -> i64:
-    """When a `day` order expires. Without phases, that is when the next day of UTC begins."""
+    """The time at which a `day` order expires: the end of the scheduled trading day, or else midnight UTC."""
     if book.calendar is not None and book.calendar.has_phases:
         return book.calendar.end_of_day(time)
     days: int = time // DAY_NS + 1
@@ -306,7 +316,10 @@ def _end_of_day(book: OrderBook, time: i64) -> i64:
 
 
 def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) -> Terms | Refusal:
-    """The order's terms as the replace would have them; a quantity of at most what has traded ends it. O(1)."""
+    """Validate a replace, and return the order's new terms or a refusal. O(1).
+
+    A new quantity at or below the filled quantity ends the order, so it needs no further checks.
+    """
     misshapen = _shape_of_replace(request, order)
     if misshapen is not None:
         return misshapen
@@ -336,7 +349,11 @@ def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) ->
 
 
 def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip: bool) -> Refusal | None:
-    """Why the order cannot get these terms, whose numbers are valid. The funds of a list are not checked."""
+    """Check a live order's new `terms` against ranges, limits and funds. Returns a refusal or None.
+
+    Their tick and lot must already be valid. The funds of a list are not checked. `names_tip` says whether the command
+    sets `display_quantity`.
+    """
     refusal = None
     if terms.display_quantity != NONE:
         refusal = _tip_too_small(terms.display_quantity, terms.quantity, named=names_tip)
@@ -379,10 +396,9 @@ def _range_refusal_of_replace(terms: Terms, order: Order, book: OrderBook) -> Re
 
 
 def repeats(request: Request, order: Order) -> bool:
-    """Whether this submission says the same as the one that placed the order. O(1).
+    """Whether the request is a duplicate of the one that placed `order`. O(1).
 
-    What counts is the content as it was entered, whatever a replace has made of it since; 100.5 and 100.50 are the same
-    price.
+    It compares with the terms as first entered, ignoring later replaces. 100.5 and 100.50 are the same price.
     """
     listing, entered = order.listing, order.entered_terms()
     quantities = listing.quantity_decimals
@@ -398,7 +414,7 @@ def repeats(request: Request, order: Order) -> bool:
 
 
 def _names_quantity(request: Request, entered: Terms, listing: Listing) -> bool:
-    """Whether the quantity, or `spend`, is the same."""
+    """Whether the request has the same quantity, or the same `spend`, as the `entered` terms."""
     if request.spend == NONE:
         quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, 1)
         return entered.spend == NONE and quantity == entered.quantity
@@ -431,14 +447,14 @@ def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64
 
 
 def _price(request: Request, name: str, mantissa: i64, decimals: i64, listing: Listing, takes_bounds: bool) -> i64:
-    """As `_units`, for the price in this field. In a contract it counts from the floor.
+    """As `_units`, for the price field `name`. A contract's price is returned as its distance from the floor.
 
-    It must be above the floor and below the cap. With `takes_bounds`, it may also be one of the two.
+    It must lie strictly between the floor and the cap. With `takes_bounds`, it may also equal either.
     """
     contract = listing.contract
     if contract is None or mantissa == NONE:
         return _units(mantissa, decimals, listing.price_decimals, listing.tick_size)
-    is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS  # Else the request has only a sign of it.
+    is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS  # Else the request holds only a marker.
     number: Number = Number(mantissa, decimals) if is_whole else _entered(request, name)
     units = number.to_units(listing.price_decimals)
     if units is None or units % listing.instrument.tick_size != 0:
@@ -464,7 +480,7 @@ def _price_refusal(name: str, request: Request, listing: Listing) -> Refusal:
 
 
 def refusal_of_price(name: str, price: Number, listing: Listing, bounds: str) -> Refusal:
-    """Why this is not a price of the instrument. `bounds` has a place for the floor and one for the cap."""
+    """Build the refusal for an invalid price. `bounds` is a format string that takes the floor and the cap."""
     decimals, contract = listing.price_decimals, listing.contract
     units = price.to_units(decimals)
     if units is None:
@@ -550,7 +566,7 @@ def _not_allowed(tail: Tail, row: OrderTypeRow) -> Refusal | None:
 
 
 def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
-    """The words of these refusals and their sequence are part of the digest."""
+    """Check that a new order's fields go together. The refusals' texts and their order are part of the digest."""
     order_type, time_in_force = request.order_type, request.time_in_force
     if request.spend != NONE:
         if book.listing.is_contract:
@@ -659,7 +675,11 @@ def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
 
 
 def _tip_too_small(display_quantity: int, quantity: int, *, named: bool) -> Refusal | None:
-    """A quantity that is lowered below the tip, which the command does not name, is all shown from then on."""
+    """Check an iceberg's displayed quantity against its total quantity. Returns a refusal or None.
+
+    It must be below the total only if the command `named` it. A replace may lower just the total below the displayed
+    quantity; the whole order is then displayed.
+    """
     if named and display_quantity >= quantity:
         return _invalid("display_quantity must be less than the quantity; 0 in a replace shows the whole order")
     return _TOO_MANY_TIPS if quantity > MOST_TIPS * display_quantity else None
